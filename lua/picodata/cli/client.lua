@@ -7,6 +7,8 @@ local tls = require('picodata.cli.tls')
 
 local client = {}
 
+client.DATABASE_FLAG = {'--database', value = 'NAME', help = 'the database; by default the main one'}
+
 local CONNECT_TIMEOUT_S = 5
 --- A firewall may drop an idle connection without telling either end, so after this time it is checked before use.
 local IDLE_S_MAX = 60
@@ -55,6 +57,13 @@ end
 function client.connect(text)
     local connection, message = client.try_connect(login.find(text))
     return connection or error(message, 0)
+end
+
+--- Returns a function(text, params) that runs SQL in a database, which is nil for the main one.
+function client.sql_in(connection, database)
+    return function(text, params)
+        return connection:call('picodata.sql', {text, params or {}, {database = database}})
+    end
 end
 
 --- Returns the cluster status as the instance sees it. Without a leader the status is stale, so the field `silent` then

@@ -46,7 +46,7 @@ function commands.sql(args)
     if args.escape_formulas and args.format ~= 'csv' then arguments.usage_error('--escape-formulas is for CSV') end
     local session = client.session(args.address)
     session.force, session.dry_run, session.escape_formulas = args.force, args.dry_run, args.escape_formulas
-    session.format = args.format ~= 'table' and args.format or nil
+    session.database, session.format = args.database, args.format ~= 'table' and args.format or nil
     if args.texts then return console.run_texts(args.texts, session) and 0 or 1 end
     return console.run(session) and 0 or 1
 end

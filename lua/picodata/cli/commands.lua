@@ -18,6 +18,7 @@
 
 local backup = require('picodata.cli.backup.command')
 local certs = require('picodata.cli.certs')
+local client = require('picodata.cli.client')
 local cluster = require('picodata.cli.cluster')
 local export = require('picodata.cli.export')
 local import = require('picodata.cli.import.command')
@@ -114,6 +115,7 @@ return {
         flags = {
             {'-c', value = 'TEXT', field = 'texts', repeats = true, takes_sql = true,
                 help = 'run these statements; may be repeated'},
+            client.DATABASE_FLAG,
             {'--force', help = 'continue after an error'},
             {'--dry-run', help = 'explain each statement instead of running it'},
             {'--escape-formulas', help = "in CSV, put ' before strings that a spreadsheet would compute, such as =A1"},

@@ -23,10 +23,12 @@ End a statement with a semicolon; it may span lines.
   \d          tables            \d NAME     columns and indexes of a table
   \s          status            \timing     turn timing on or off
   \i FILE     run a file        \password [USER]   set a password without showing it
+  \l          databases         \c NAME     use another database
   \q          quit (or Ctrl-D)
 Tab completes keywords and names. Ctrl-C clears the input, or cancels the running statement.
 The prompt shows * within a transaction, and ! when it has failed and needs ROLLBACK.]]
 
+local DATABASES = 'SELECT datname, pg_get_userbyid(datdba) FROM pg_catalog.pg_database ORDER BY 1'
 local TABLES = [[
     SELECT t.name, t.distribution, t.engine, count(*)
     FROM _pico_table t JOIN _pico_column c ON c.table_name = t.name
@@ -64,17 +66,29 @@ local Session = {}
 Session.__index = Session
 
 local function new_session(options)
-    local session = setmetatable({options = options, settings = {}}, Session)
-    session.execute_text = function(...) return session:request(options.execute, ...) end
+    local session = setmetatable({options = options, settings = {}, database = options.database}, Session)
+    function session.execute_text(text, params, opts)
+        return session:request(options.execute, text, params or {}, session:in_database(opts))
+    end
     local function use_handles()
         session.transaction = console_transaction.new(session.execute_text, options.dry_run)
         return session.transaction
     end
-    local function send(...) return session:request(options.execute_in_session, ...) end
+    local function send(text, opts)
+        return session:request(options.execute_in_session, text, session:in_database(opts))
+    end
     local has_session = options.execute_in_session and not options.dry_run
     session.transaction = has_session and console_session.new(send, use_handles) or use_handles()
     if options.cancel then terminal.on_interrupt(function() session:interrupt() end) end
     return session
+end
+
+-- Adds the session's database to the options of a call.
+function Session:in_database(opts)
+    if not self.database then return opts end
+    opts = table.copy(opts or {})
+    opts.database = self.database
+    return opts
 end
 
 -- At a prompt, replaces a lost connection and returns whether it did. A transaction keeps its connection, so that none
@@ -199,7 +213,19 @@ local function run_file(session, name)
     error(text, 0)
 end
 
+-- A script ends if this fails, even with --force, because its statements would run in the wrong database.
+local function use_database(session, word)
+    session.finished = not session.is_interactive
+    if session.transaction.state then error('\\c cannot be part of a transaction', 0) end
+    if word == '' then error('\\c needs the name of a database; \\l lists them', 0) end
+    local name = (word:match('^"(.*)"$') or word):gsub('""', '"')
+    session:request(session.options.execute, 'SELECT 1', {}, {database = name})
+    session.database, session.finished = name, false
+end
+
 local COMMANDS = {
+    ['\\c'] = use_database,
+    ['\\l'] = function(session) output.rows(session.execute_text(DATABASES).rows, {'database', 'owner'}) end,
     ['\\q'] = function(session) session.finished = true end,
     ['\\?'] = function() print(HELP) end,
     ['\\s'] = function(session) status.print(session:request(session.options.status)) end,
@@ -214,7 +240,7 @@ local COMMANDS = {
     ['\\password'] = set_password,
     ['\\i'] = run_file,
 }
-COMMANDS['\\h'], COMMANDS['\\dt'] = COMMANDS['\\?'], COMMANDS['\\d']
+COMMANDS['\\h'], COMMANDS['\\dt'], COMMANDS['\\connect'] = COMMANDS['\\?'], COMMANDS['\\d'], use_database
 -- pg_dump encloses its output in these two commands, so that an object name cannot inject another command.
 COMMANDS['\\restrict'] = function(session, key) session.restricted_by = key end
 COMMANDS['\\unrestrict'] = function(session, key)
@@ -272,9 +298,9 @@ end
 local COMMAND_ALIASES = {exit = '\\q', quit = '\\q', help = '\\?'}
 
 function Session:complete(before, after)
-    local function execute(...)
+    local function execute(text, params, opts)
         self:reconnect()
-        return self.options.execute(...)
+        return self.options.execute(text, params, self:in_database(opts))
     end
     return sql_completion.complete(before, after, execute, COMMANDS)
 end
@@ -287,7 +313,7 @@ local function run_terminal(session)
     local reader = script.reader(true)
     while not session.finished do
         local is_gathering = session.transaction.state == 'gathering'
-        local prompt = ('picodata%s> '):format(session.transaction:mark())
+        local prompt = ('%s%s> '):format(session.database or 'picodata', session.transaction:mark())
         local line = next_line((is_gathering or reader:has_partial_statement()) and '      -> ' or prompt)
         if line == nil then break end
         if line == line_editor.INTERRUPTED then
@@ -314,6 +340,7 @@ end
 -- options.status     function() -> the result of picodata.status
 -- options.cancel     function() that cancels the running statement; optional, enables Ctrl-C handling
 -- options.reconnect  function() -> whether it replaced a lost connection, or raises; optional
+-- options.database   the database in which the session begins; nil for the main one
 -- options.force      whether a script continues after an error
 -- options.dry_run    whether statements are only explained
 -- options.format     the output format, with options.escape_formulas: see output.result

@@ -28,6 +28,7 @@ local ADVICE = {
 }
 
 export.FLAGS = {
+    client.DATABASE_FLAG,
     {'--columns', value = 'NAME,...', help = 'the columns to write, in this order; all by default'},
     {'--delimiter', value = 'CHARACTER|tab', help = 'a comma by default, and a tab for a .tsv file'},
     {'--escape-formulas', help = "put ' before strings that a spreadsheet would compute, such as =A1"},
@@ -47,14 +48,14 @@ local function options_of(args)
     end
     return {
         format = format, delimiter = args.delimiter or format == 'csv' and extension == 'tsv' and 'tab' or nil,
-        escape_formulas = args.escape_formulas, rows_max = args.batch_rows,
+        escape_formulas = args.escape_formulas, rows_max = args.batch_rows, database = args.database,
     }
 end
 
 -- Returns the columns that --columns names. As for tables, one whose name is exactly the word comes first.
-local function resolve_columns(connection, table_name, list)
+local function resolve_columns(sql, table_name, list)
     local query = 'SELECT 1 FROM _pico_column WHERE table_name = $1 AND name = $2'
-    local function exists(name) return #connection:call('picodata.sql', {query, {table_name, name}}).rows > 0 end
+    local function exists(name) return #sql(query, {table_name, name}).rows > 0 end
     local names = list:split(',')
     for i, word in ipairs(names) do
         names[i] = word ~= word:strip() and exists(word) and word or sql_names.resolve(word:strip(), exists)
@@ -66,9 +67,10 @@ end
 local function read_pages(args, options, write)
     local connection, bar, count = client.connect(args.address), progress.new({label = args.table}), 0
     local begin = 'BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY'
-    local name = sql_names.resolve_table(connection, args.table)
+    local sql = client.sql_in(connection, args.database)
+    local name = sql_names.resolve_table(sql, args.table)
     options = table.copy(options)
-    options.columns = args.columns and resolve_columns(connection, name, args.columns)
+    options.columns = args.columns and resolve_columns(sql, name, args.columns)
     options.transaction = connection:call('picodata.sql', {begin, {}, {idle_timeout = IDLE_TIMEOUT_S}}).transaction
     local is_read, err = pcall(function()
         repeat

@@ -33,18 +33,18 @@ function sql_names.resolve(word, exists)
     return name ~= word and exists(word) and word or name
 end
 
---- Resolves the name of a table in the cluster of a connection.
-function sql_names.resolve_table(connection, word)
+--- Resolves the name of a table by queries. `sql` is a result of `client.sql_in`.
+function sql_names.resolve_table(sql, word)
     return sql_names.resolve(word, function(name)
-        return #connection:call('picodata.sql', {'SELECT 1 FROM _pico_table WHERE name = $1', {name}}).rows > 0
+        return #sql('SELECT 1 FROM _pico_table WHERE name = $1', {name}).rows > 0
     end)
 end
 
 --- Returns the stored name of a new table as SQL, with its schema if it begins with the name of one.
-function sql_names.quote_new_table(connection, name)
+function sql_names.quote_new_table(sql, name)
     local schema, rest = name:match('^([^.]+)%.(.+)$')
     local query = "SELECT 1 FROM information_schema.schemata WHERE schema_name = $1 AND schema_name <> 'public'"
-    if schema and #connection:call('picodata.sql', {query, {schema}}).rows > 0 then
+    if schema and #sql(query, {schema}).rows > 0 then
         return sql_names.quote(schema) .. '.' .. sql_names.quote(rest)
     end
     return sql_names.quote(name)

@@ -42,7 +42,7 @@ fn change_of_rows(held: &Table, now: &Table) -> Option<&'static str> {
         engine,
         columns,
         primary_key,
-        location: TableLocation { switched, present: _, shadow: _, alike: _, is_frozen: _, original_id: _ },
+        location: TableLocation { switched, present: _, shadow: _, alike: _, is_frozen: _, original_id: _, database: _ },
         distribution,
         // The name is not compared, because the caller has found the table by it.
         name: _,

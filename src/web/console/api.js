@@ -5,6 +5,9 @@ const TOKEN_KEY = 'picodata.token';
 const TIMEOUT_MS = 15000;
 const SYSTEM_QUERY_TIMEOUT_S = 5;
 
+/** The database that this tab shows; undefined for the main one. */
+export const database = new URLSearchParams(location.search).get('database') ?? undefined;
+
 /** Fires `expired` when the server no longer accepts the session. */
 export const sessionEvents = new EventTarget();
 
@@ -62,9 +65,20 @@ export const get = path => request('GET', path);
 export const post = (path, body) => request('POST', path, body);
 
 /** Queries system tables, and returns the rows as objects. */
-export async function select(text, ...params) {
-  const {metadata, rows} = await post('sql', {text, params, options: {timeout: SYSTEM_QUERY_TIMEOUT_S}});
+async function selectIn(database, text, params) {
+  const {metadata, rows} = await post('sql', {text, params, options: {timeout: SYSTEM_QUERY_TIMEOUT_S, database}});
   return rows.map(row => Object.fromEntries(metadata.map(({name}, at) => [name, row[at]])));
+}
+
+export const select = (text, ...params) => selectIn(undefined, text, params);
+/** Like `select`, in the database of this tab. */
+export const selectInDatabase = (text, ...params) => selectIn(database, text, params);
+
+/** Returns the names of the databases that the user may connect to, with the main one first. */
+export async function databaseNames() {
+  const text = `SELECT datname FROM pg_catalog.pg_database
+    WHERE datallowconn AND has_database_privilege(oid, 'CONNECT') ORDER BY oid`;
+  return (await select(text)).map(it => it.datname);
 }
 
 /** Returns the current session, or null. */

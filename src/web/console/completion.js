@@ -1,6 +1,6 @@
 // Suggests tables, columns and keywords for the word before the caret.
 
-import {select} from './api.js';
+import {selectInDatabase as select} from './api.js';
 import {groupBy} from './format.js';
 import {KEYWORDS, quoteName, splitCalls, tokenize} from './lexer.js';
 

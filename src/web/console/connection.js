@@ -1,6 +1,6 @@
 // The editor's console session (docs/http-api.md). The instance owns the transaction: this only shows its state.
 
-import {ApiError, parseExact, post, request} from './api.js';
+import {ApiError, database, parseExact, post, request} from './api.js';
 
 /** The pauses before a statement without a response is sent again. The instance runs it only once. */
 const RESEND_PAUSES_MS = [0, 500, 2000];
@@ -48,7 +48,7 @@ export class Connection {
   }
 
   #open() {
-    return post('console/open', {lost_transaction: this.transaction !== 'none'}).then(({id}) => id, error => {
+    return post('console/open', {database, lost_transaction: this.transaction !== 'none'}).then(({id}) => id, error => {
       this.#id = null;
       throw error;
     });

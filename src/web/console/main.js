@@ -1,7 +1,7 @@
 // The entry point: the login form, the frame of the page, and the choice of the view by the URL's fragment.
 
 import * as activity from './activity.js';
-import {currentSession, get, logIn, logOut, sessionEvents} from './api.js';
+import {currentSession, database, databaseNames, get, logIn, logOut, sessionEvents} from './api.js';
 import {h, render} from './dom.js';
 import {Feed, watchAll} from './feed.js';
 import {healthOf} from './health.js';
@@ -20,6 +20,7 @@ const VIEWS = [
   {path: 'programs', title: 'Programs', ...programs},
 ];
 const REFRESH_MS = 2000;
+const DATABASES_REFRESH_MS = 60000;
 const THEME_KEY = 'picodata.theme';
 
 const app = document.getElementById('app');
@@ -92,7 +93,15 @@ function currentRoute() {
   }
 }
 
-function header(session, status) {
+/** Another database needs a new session of the editor, so choosing one loads the page again. */
+function databaseChooser([main, ...others] = []) {
+  const names = [...new Set([...others, ...database ? [database] : []])].sort();
+  const onchange = ({target: {value}}) => { location.search = value && new URLSearchParams({database: value}); };
+  return names.length > 0 && h('select', {'aria-label': 'Database', onchange},
+    h('option', {value: ''}, main), names.map(name => h('option', {value: name, selected: name === database}, name)));
+}
+
+function header(session, status, databases) {
   const {tone, label} = healthOf(status);
   const link = view =>
     h('a', {href: `#/${view.path}`, 'aria-current': view === currentRoute().view ? 'page' : null}, view.title);
@@ -101,6 +110,7 @@ function header(session, status) {
     h('span.brand', logo(), h('span.cluster', status.value?.cluster ?? 'picodata')),
     h('nav', {'aria-label': 'Views'}, VIEWS.map(link)),
     h('div.tools',
+      databaseChooser(databases.value ?? undefined),
       h('a.state', {href: '#/overview'}, h(`span.dot.${tone}`), label),
       h('span.muted.user', session.user, status.value && ` on ${status.value.name}`),
       button(h('span.half'), switchTheme, {class: 'quiet', 'aria-label': 'Switch between light and dark'}),
@@ -113,7 +123,8 @@ function showConsole(session) {
   const signal = replaceScreen(bar, main);
   const status = new Feed(() => get('status'), REFRESH_MS);
   const load = new Feed(loadWithHistory(), REFRESH_MS);
-  const drawHeader = () => render(bar, header(session, status));
+  const databases = new Feed(databaseNames, DATABASES_REFRESH_MS);
+  const drawHeader = () => render(bar, header(session, status, databases));
   let route = new AbortController();
   const navigate = () => {
     route.abort();
@@ -128,7 +139,7 @@ function showConsole(session) {
     view.show(root, {session, status, load, argument, signal: route.signal, loginSignal: signal});
   };
   // The history of the charts also grows while other views are shown.
-  watchAll(signal, [status, load], drawHeader);
+  watchAll(signal, [status, load, databases], drawHeader);
   addEventListener('hashchange', navigate, {signal});
   signal.addEventListener('abort', () => route.abort());
   sessionEvents.addEventListener('expired', () => showLogin('The session has ended. Log in again.'), {signal});

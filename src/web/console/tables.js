@@ -1,6 +1,6 @@
 // The view Tables: the list of tables, and for one table its columns, indexes and distribution.
 
-import {get, select} from './api.js';
+import {database, get, selectInDatabase as select} from './api.js';
 import {barChart} from './chart.js';
 import {h, render} from './dom.js';
 import {Feed, watchAll} from './feed.js';
@@ -14,8 +14,9 @@ const LISTED_MAX = 500;
 
 /** Returns a table's size on each replicaset that has rows of it. A global table is the same on all. */
 function partsOf({name, distribution}, sizes) {
+  const path = database ? `${database}/${name}` : name;
   const parts = (sizes.value?.replicasets ?? [])
-    .flatMap(it => Object.hasOwn(it.tables ?? {}, name) ? [{name: it.name, ...it.tables[name]}] : []);
+    .flatMap(it => Object.hasOwn(it.tables ?? {}, path) ? [{name: it.name, ...it.tables[path]}] : []);
   return distribution === 'global' ? parts.slice(0, 1) : parts.sort(byName);
 }
 

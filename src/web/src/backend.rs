@@ -51,6 +51,7 @@ pub trait Backend: Send + Sync {
         &self,
         user: User,
         peer: SocketAddr,
+        database: Option<String>,
         has_lost_transaction: bool,
     ) -> BoxFuture<'static, Result<Box<dyn Console>>>;
 

@@ -29,6 +29,7 @@ local RESUME_DAYS_MAX = 6
 local RESTART_HINT = 'to begin again from the first row, give --restart'
 
 import.FLAGS = {
+    client.DATABASE_FLAG,
     {'--create', help = 'create the table, with types that keep all values of the file'},
     {
         '--type', value = 'NAME=TYPE', field = 'types', repeats = true, needs = '--create',
@@ -159,11 +160,12 @@ local function create_table(args, connection, input)
         for i, name in ipairs(names) do names[i] = sql_names.quote(renamed[name] or sql_names.parse(name)) end
         table.insert(parts, ('PRIMARY KEY (%s)'):format(table.concat(names, ', ')))
     end
-    local name = sql_names.quote_new_table(connection, args.table)
+    local sql = client.sql_in(connection, args.database)
+    local name = sql_names.quote_new_table(sql, args.table)
     local statement = ('CREATE TABLE %s (%s)'):format(name, table.concat(parts, ', '))
     note(statement)
     for _, line in ipairs(inferred.notes) do note(line) end
-    connection:call('picodata.sql', {statement})
+    sql(statement)
 end
 
 -- The batches ---------------------------------------------------------------------------------------------------------
@@ -229,6 +231,7 @@ local function load_input(args, connection, input, journal)
     local sender = Sender.new({
         address = args.address, connection = connection, table = args.table, id = state.id, sent = state.batches,
         overrides = args.overriding_system_value, timeout_s = args.timeout or TIMEOUT_S, note = note,
+        database = args.database,
     })
     local metadata = sender:begin(is_resumed)
     local opened = read(input, 'open_batches', {path = input.path, options = read_options(args), metadata = metadata})
@@ -264,10 +267,12 @@ end
 function import.load(args, report)
     local connection = client.connect(args.address)
     args = table.copy(args)
-    args.table = sql_names.resolve_table(connection, args.table)
+    args.table = sql_names.resolve_table(client.sql_in(connection, args.database), args.table)
     local input = open_input(args.file)
-    local cluster = connection:call('picodata.status').cluster_id
-    local journal_path = args.journal or Journal.default_path(cluster, args.table, input.identity)
+    local status = connection:call('picodata.status')
+    local is_main = not args.database or args.database == 'postgres' or args.database == status.cluster
+    local table_path = is_main and args.table or args.database .. '/' .. args.table
+    local journal_path = args.journal or Journal.default_path(status.cluster_id, table_path, input.identity)
     local journal = Journal.open(journal_path, args.restart)
     local is_loaded, outcome = pcall(function()
         load_input(args, connection, input, journal)

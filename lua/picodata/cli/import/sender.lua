@@ -18,8 +18,8 @@ local LAST_ATTEMPT_S = 1
 --- The instance reports its own timeout with the cause, so the wait for its answer is a little longer.
 local ANSWER_MARGIN_S = 5
 
---- `fields` has `address`, `connection`, `table`, `id`, `overrides`, `timeout_s`, `note` for remarks, and `sent`, the
---- number of batches that are imported. Set `columns` before the first batch.
+--- `fields` has `address`, `connection`, `database`, `table`, `id`, `overrides`, `timeout_s`, `note` for remarks, and
+--- `sent`, the number of batches that are imported. Set `columns` before the first batch.
 function Sender.new(fields)
     return setmetatable(fields, Sender)
 end
@@ -33,7 +33,7 @@ function Sender:start(request, timeout_s)
     timeout_s = timeout_s or self.timeout_s
     local options = {
         idempotency_key = request.key, after = request.after, columns = self.columns,
-        overriding_system_value = self.overrides, timeout = timeout_s,
+        overriding_system_value = self.overrides, timeout = timeout_s, database = self.database,
     }
     local is_sent, future = pcall(function()
         if not self.connection:is_connected() then self.connection = client.connect(self.address) end

@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 /// The limit on the names and values of one scope, together. Every user may set its own.
 const SCOPE_BYTES_MAX: usize = 8 << 10;
 
+pub const AUTOCOMMIT_BEFORE_DDL: &str = "picodata.autocommit_before_ddl";
+
 /// The sessions that a list of parameters applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SessionScope {
@@ -41,6 +43,16 @@ impl SessionScope {
 }
 
 impl Access {
+    /// Stores the default of the releases before format 18, on which the programs of such a database may rely.
+    pub(crate) fn keep_autocommit_before_ddl(&mut self, version: u64) {
+        let mut for_all = self.session_defaults.iter().filter(|(scope, _)| scope.role.is_none()).flat_map(|(_, it)| it);
+        if for_all.all(|(name, _)| name != AUTOCOMMIT_BEFORE_DDL) {
+            let list = self.session_defaults.make_mut().entry(SessionScope { role: None, is_in_database: true });
+            list.or_default().push((AUTOCOMMIT_BEFORE_DDL.into(), "on".into()));
+            self.version = version;
+        }
+    }
+
     /// The parameters of a user's new session. A later one overrides an earlier one. As in PostgreSQL, a user does not
     /// inherit those of the roles that it is a member of.
     pub fn session_defaults_of(&self, user: RoleId) -> impl Iterator<Item = (SessionScope, &(String, String))> {

@@ -209,7 +209,7 @@ pub const TABLES: &[SystemTable] = &[
 ];
 
 pub(super) fn catalog_name(state: &State) -> Value {
-    optional(state.cluster.as_ref(), |cluster| text(&cluster.name))
+    optional(state.cluster.as_ref(), |_| text(state.database_name(state.database())))
 }
 
 /// Builds an `information_schema` row: the database name, the object's schema and name, then `values`.

@@ -111,7 +111,7 @@ pub(super) struct ObjectNames<'a> {
     sequences: HashMap<SequenceId, &'a str>,
     routines: HashMap<RoutineId, &'a str>,
     namespaces: &'a model::namespace::Namespaces,
-    cluster: &'a str,
+    database: &'a str,
 }
 
 impl<'a> ObjectNames<'a> {
@@ -121,7 +121,7 @@ impl<'a> ObjectNames<'a> {
             sequences: state.sequences.named.iter().map(|(name, id)| (*id, name.as_str())).collect(),
             routines: state.schema.routines.values().map(|routine| (routine.id, routine.name.as_str())).collect(),
             namespaces: &state.schema.namespaces,
-            cluster: state.cluster.as_ref().map_or("", |cluster| &cluster.name),
+            database: state.database_name(state.database()),
         }
     }
 
@@ -136,7 +136,7 @@ impl<'a> ObjectNames<'a> {
             Object::AllOfRole(role) => ("role", role),
             Object::Schema => ("schema", "public"),
             Object::NamedSchema(id) => ("schema", self.namespaces.name_of(*id).unwrap_or_default()),
-            Object::Database => ("database", self.cluster),
+            Object::Database => ("database", self.database),
         }
     }
 }

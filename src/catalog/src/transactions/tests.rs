@@ -39,7 +39,12 @@ fn act(state: &mut State, number: u64, command: u32, action: Action) -> Result<u
 }
 
 fn stage(state: &mut State, number: u64, command: u32, change: SchemaChange) -> Result<()> {
-    let request = StepRequest { change: DraftChange::Schema(Box::new(change)), by: ADMIN, written: Vec::new() };
+    let request = StepRequest {
+        change: DraftChange::Schema(Box::new(change)),
+        by: ADMIN,
+        database: state.database(),
+        written: Vec::new(),
+    };
     for (target, mode) in state.plan_step(id(number), command, &request)?.missing_locks {
         act(state, number, command, Action::Lock { target, mode, may_grant: true })?;
     }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use wire::message::{decode, encode};
 
 const OPTIONS: &[&str] =
-    &["transaction", "cursor", "columns", "format", "delimiter", "escape_formulas", "rows_max", "timeout"];
+    &["database", "transaction", "cursor", "columns", "format", "delimiter", "escape_formulas", "rows_max", "timeout"];
 const FORMATS: &[(&str, FileFormat)] = &[("csv", FileFormat::Csv), ("json", FileFormat::JsonLines)];
 const ROWS_MAX: usize = 8_192;
 
@@ -43,9 +43,10 @@ fn read_cursor(options: &Options<'_>, layout: &Layout) -> Result<Option<TableCur
 pub fn serve_export_rows(call: &mut Call<'_>) -> Result<()> {
     let (session, bytes) = (call.session(), call.copy_args());
     let mut args = Args::new(call.name(), &bytes)?;
-    let route = table_route(session, args.text("the name of a table")?, Rights::SELECT)?;
+    let name = args.text("the name of a table")?;
     let options = Options::read(args.optional()?, &[OPTIONS])?;
     args.end()?;
+    let route = table_route(session, name, &options, Rights::SELECT)?;
     let (layout, deadline) = (Arc::clone(&route.layout), deadline_of(&options)?);
     let (columns, cursor) = (chosen_columns(&options, &layout)?, read_cursor(&options, &layout)?);
     let (exporter, is_first) = (exporter_of(&options, &layout, &columns)?, cursor.is_none());

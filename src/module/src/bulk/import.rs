@@ -26,7 +26,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-const OPTIONS: &[&str] = &["columns", "idempotency_key", "after", "overriding_system_value", "timeout"];
+const OPTIONS: &[&str] = &["database", "columns", "idempotency_key", "after", "overriding_system_value", "timeout"];
 
 tx_local! {
     /// The batches that calls on this instance are importing.
@@ -91,12 +91,12 @@ fn batch_id(key: &str, user: u32, route: &TableRoute) -> Result<BatchId> {
 pub fn serve_import_rows(call: &mut Call<'_>) -> Result<()> {
     let (session, bytes) = (call.session(), call.copy_args());
     let mut args = Args::new(call.name(), &bytes)?;
-    let route = table_route(session, args.text("the name of a table")?, Rights::INSERT)?;
-    route.layout.table.check_no_trigger_missed(Rights::INSERT)?;
-    let role = access::role(session)?;
-    let rows = args.required("the rows")?;
+    let (name, rows) = (args.text("the name of a table")?, args.required("the rows")?);
     let options = Options::read(args.optional()?, &[OPTIONS])?;
     args.end()?;
+    let route = table_route(session, name, &options, Rights::INSERT)?;
+    route.layout.table.check_no_trigger_missed(Rights::INSERT)?;
+    let role = access::role(session)?;
     let id_in = |option| options.short_string(option)?.map(|key| batch_id(key, session.user(), &route)).transpose();
     let (id, after) = (id_in("idempotency_key")?.unwrap_or_else(|| BatchId(random::number() as u64)), id_in("after")?);
     if after == Some(id) {

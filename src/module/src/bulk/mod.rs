@@ -12,6 +12,7 @@ mod table_pages;
 
 use crate::access;
 use crate::host::{Deadline, Session};
+use crate::query::databases;
 use crate::router::{self, TableRoute};
 use crud::Layout;
 use model::msgpack::Reader;
@@ -24,8 +25,13 @@ const TIMEOUT_DEFAULT_MS: u64 = 60_000;
 /// Returns the route of a table, after checking the caller's privileges on it.
 ///
 /// Errors: `NoSuchTable`, `AccessDenied`.
-fn table_route(session: &Session, name: &str, needed: Rights) -> Result<Rc<TableRoute>> {
-    let route = Rc::clone(router::get()?.routes().table(name)?);
+fn table_route(session: &Session, name: &str, options: &Options<'_>, needed: Rights) -> Result<Rc<TableRoute>> {
+    let state = options.short_string("database")?.map(|it| databases::connect(it, session.user())).transpose()?;
+    let routes = router::get()?.routes();
+    let route = Rc::clone(match state.filter(|state| !state.database().is_main()) {
+        Some(state) => routes.committed_table(state.schema.table(name)?)?,
+        None => routes.table(name)?,
+    });
     access::check(session, &route.layout.table, needed).map(|()| route)
 }
 

@@ -67,7 +67,7 @@ impl ExplicitSequenceValues {
             LoadedIds::new(&self.sequence, self.rows.iter().filter_map(|(at, id)| id.filter(|_| is_written(*at))));
         loop {
             node.catch_up(deadline)?;
-            let state = node.state();
+            let state = node.state().in_database(table.location.database);
             let Some(running) = state.sequences.running.get(&id) else { return Ok(None) };
             if !ids.has_any_between(leases_begin(running), None) {
                 return Ok(None);
@@ -132,7 +132,8 @@ fn move_past(
         // Only the owner may alter a sequence, but this does less than the `setval` that `by` is allowed.
         let owner = state.access.owner(&Object::Sequence(id));
         let change = SequenceChange::Alter { name: name.to_owned(), options: SequenceOptions::default() };
-        schema_change::propose_and_wait(SchemaChange::Sequence(change), owner, deadline)?;
+        let alter = || schema_change::propose_and_wait(SchemaChange::Sequence(change), owner, deadline);
+        node::propose::in_database(state.database(), alter)?;
         await_end_of_leases(node, deadline)?;
         epoch += 1;
     } else if begin != running.next {
@@ -140,7 +141,7 @@ fn move_past(
         return Ok(());
     }
     LEASES_BEGIN.with_borrow_mut(|known| {
-        known.retain(|id, _| state.sequences.running.contains_key(id));
+        known.retain(|id, _| state.sequences_with(*id).is_some());
         known.extend(next.map(|next| (id, (epoch, next))));
     });
     Ok(())

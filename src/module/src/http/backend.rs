@@ -76,12 +76,13 @@ impl Backend for InstanceBackend {
         &self,
         user: User,
         peer: SocketAddr,
+        database: Option<String>,
         has_lost_transaction: bool,
     ) -> BoxFuture<'static, Result<Box<dyn Console>>> {
         // No channel of the login has this number, so no call with a handle can reach the console's transaction.
         let user = User { session: NEXT_SESSION.fetch_add(1, Ordering::Relaxed), ..user };
         let block = if has_lost_transaction { Block::Lost } else { Block::None };
-        console::open(user, peer, self.port.clone(), block).boxed()
+        console::open(user, database, peer, self.port.clone(), block).boxed()
     }
 
     fn disconnect(&self, user: &User) {

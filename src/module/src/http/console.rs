@@ -5,11 +5,12 @@ use super::fibers;
 use crate::host::Session;
 use crate::host::audit::{self, Client};
 use crate::host::session::SessionOrigin;
-use crate::node;
 use crate::query::activity;
 use crate::query::activity::console::{ConsoleSession, StatementOptions};
+use crate::query::databases;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use model::database::MAIN_ALIAS;
 use model::{Error, Result};
 use postgres::console::{Block, Outcome};
 use postgres::excerpt::without_location;
@@ -28,10 +29,16 @@ struct HttpConsole {
 }
 
 /// Opens a console session, whose connection has the number `user.session`.
-pub async fn open(user: User, peer: SocketAddr, port: Port, block: Block) -> Result<Box<dyn Console>> {
+pub async fn open(
+    user: User,
+    database: Option<String>,
+    peer: SocketAddr,
+    port: Port,
+    block: Block,
+) -> Result<Box<dyn Console>> {
     let register = move || {
         check_logged_in(&user)?;
-        let state = node::get()?.state();
+        let state = databases::connect(database.as_deref().unwrap_or(MAIN_ALIAS), user.id)?;
         let registration = activity::register(user.id, user.name.clone(), &state, peer, port)?;
         registration.client.variables().set("application_name", Some(APPLICATION_NAME), false)?;
         let client = audit::is_open().then(|| Client::new(&user.name, &peer.to_string()));

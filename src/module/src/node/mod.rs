@@ -21,7 +21,7 @@ use crate::net::{CallError, InstancePeer, Pool, Priority};
 use crate::node::offline::OnlineInstances;
 use crate::node::raft::{PublishedCatalog, RaftRuntime};
 use boot::{Address, Config, Member};
-use catalog::{Entry, Instance, InstanceState, Op, State};
+use catalog::{Instance, InstanceState, Op, State};
 pub use identity::Recipient;
 pub use local_status::{LocalStatus, SchemaInspection};
 use model::{Code, Error, InstanceName, RaftId, Result};

@@ -46,6 +46,9 @@ impl PendingActions {
     ) -> Result<()> {
         let mut slot = self.0.borrow_mut();
         let pending = slot.get_or_insert_default();
+        if pending.database != database && !pending.actions.is_empty() {
+            return Err(Error::new(Code::Unsupported, "a transaction can send notifications in only one database"));
+        }
         pending.database = database;
         pending.client = pending.client.take().or_else(|| client.cloned());
         actions.into_iter().try_for_each(|action| pending.add(command, action))

@@ -6,7 +6,7 @@ use model::{Code, Error, ExecutorChoice, Result};
 use std::time::Duration;
 
 const OPTIONS: &str =
-    "the options are: timeout, rows_max, memory_max_mb, executor, transaction, lock_timeout, idle_timeout";
+    "the options are: timeout, rows_max, memory_max_mb, executor, transaction, lock_timeout, idle_timeout, database";
 
 const MIB: f64 = 1_048_576.0;
 
@@ -16,13 +16,14 @@ pub struct Arguments<'a> {
     pub params: &'a [u8],
     /// The session's settings, changed by the options of the call.
     pub settings: Settings,
+    pub database: Option<&'a str>,
 }
 
 impl<'a> Arguments<'a> {
     /// Parses the arguments of `picodata.sql`: a statement, its parameters and options.
     ///
     /// Errors: `Argument`.
-    pub fn read(args: &'a [u8], mut settings: Settings) -> Result<Self> {
+    pub fn read(args: &'a [u8], settings: Settings) -> Result<Self> {
         let usage = || Error::new(Code::Argument, "picodata.sql takes a statement, an array of parameters and options");
         let mut reader = Reader::new(args);
         let count = reader.array_len()?;
@@ -31,24 +32,27 @@ impl<'a> Arguments<'a> {
         }
         let text = reader.str().map_err(|error| if error.message.contains("UTF-8") { error } else { usage() })?;
         let params = if count > 1 { array_or_nil(&mut reader)? } else { &[] };
+        let mut arguments = Self { text, params, settings, database: None };
         if count > 2 {
-            apply_options(&mut reader, &mut settings)?;
+            apply_options(&mut reader, &mut arguments)?;
         }
-        Ok(Self { text, params, settings })
+        Ok(arguments)
     }
 }
 
-fn apply_options(reader: &mut Reader<'_>, settings: &mut Settings) -> Result<()> {
+fn apply_options<'a>(reader: &mut Reader<'a>, arguments: &mut Arguments<'a>) -> Result<()> {
     if reader.take_nil() || reader.peek()? == 0x90 {
         return Ok(());
     }
+    let settings = &mut arguments.settings;
     for _ in 0..reader.map_len()? {
         match reader.str()? {
             "timeout" => {
                 let seconds = number(reader, "timeout", "seconds", 86_400.0)?;
                 settings.timeout = Some(Duration::from_secs_f64(seconds));
             }
-            "transaction" | "lock_timeout" | "idle_timeout" if reader.take_nil() => {}
+            "transaction" | "lock_timeout" | "idle_timeout" | "database" if reader.take_nil() => {}
+            "database" => arguments.database = Some(reader.str()?),
             "transaction" => settings.transaction = Some(reader.str().unwrap_or_default().parse()?),
             name @ ("lock_timeout" | "idle_timeout") => {
                 let timeout = Some(Duration::from_secs_f64(number(reader, name, "seconds", 86_400.0)?));

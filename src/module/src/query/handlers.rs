@@ -28,9 +28,12 @@ use std::sync::Arc;
 ///
 /// Errors: `Unsupported` unless it addresses rows by primary key; `AccessDenied`; the statement's own.
 pub fn run_point_statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
-    let Arguments { text, params, settings } = Arguments::read(args, Settings::default())?;
+    let Arguments { text, params, settings, database } = Arguments::read(args, Settings::default())?;
     if settings.executor == ExecutorChoice::DataFusion {
         return Err(Error::new(Code::Unsupported, "DataFusion cannot run a statement in the transaction of a task"));
+    }
+    if database.is_some() {
+        return Err(atomic::forbidden_in_task("the option database was used"));
     }
     if settings.transaction.is_some() {
         return Err(atomic::forbidden_in_task("another transaction was used"));

@@ -157,9 +157,14 @@ fn execute_call(call: &Call<'_>) -> Result<StatementResult> {
     if atomic::is_in_task() {
         return handlers::run_point_statement(&bytes, session.user());
     }
-    let Arguments { text, params, settings } =
-        Arguments::read(&bytes, session.settings()).map_err(|error| interactive::fail_call(session, &bytes, error))?;
-    execute(&session.with_settings(settings), text, params)
+    let fail = |error| interactive::fail_call(session, &bytes, error);
+    let Arguments { text, params, settings, database } = Arguments::read(&bytes, session.settings()).map_err(fail)?;
+    let mut session = session.with_settings(settings);
+    if let Some(name) = database {
+        let state = databases::connect(name, session.user()).map_err(fail)?;
+        session = session.with_database(state.database());
+    }
+    execute(&session, text, params)
 }
 
 /// Executes a statement with the privileges and settings of a session. `params` is a MessagePack array, or empty.

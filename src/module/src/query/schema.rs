@@ -183,7 +183,8 @@ pub fn of_database(database: DatabaseId) -> Option<Arc<CatalogSchema>> {
 pub fn of_transaction(database: DatabaseId, id: impl FnOnce() -> Option<TransactionId>) -> Option<Arc<CatalogSchema>> {
     let schema = current()?;
     let all = &schema.state.transactions;
-    Some(match all.drafts().next().and_then(|_| id()).filter(|id| all.draft_of(*id).is_some()) {
+    let draft = all.drafts().next().and_then(|_| id()).filter(|id| all.draft_of(*id).is_some());
+    Some(match draft {
         Some(id) => schema.view_of(Viewer::Draft(id), || schema.state.view(id)),
         None if database.is_main() => schema,
         None => schema.view_of(Viewer::Database(database), || schema.state.in_database(database)),

@@ -147,6 +147,14 @@ impl RoutingSnapshot {
         })
     }
 
+    /// A table of any database, by its committed definition.
+    ///
+    /// Errors: `SchemaChanged` when it was dropped, or a transaction is changing it.
+    pub fn committed_table(&self, table: &Table) -> Result<&Rc<TableRoute>> {
+        let route = Some(self.table_by_id(table.id)?).filter(|route| route.layout.table.version == table.version);
+        route.ok_or_else(|| Error::new(Code::SchemaChanged, format!("table \"{}\" is being changed", table.name)))
+    }
+
     /// A table by its id.
     ///
     /// Errors: `SchemaChanged` when it was dropped.

@@ -127,7 +127,7 @@ pub static DEFINITIONS: &[Definition] = &[
     define("transaction_deferrable", Boolean, "off", Mode, "Whether this transaction is DEFERRABLE."),
     define("transaction_isolation", ISOLATION, "read committed", Mode, "The level of this transaction."),
     define("transaction_read_only", Boolean, "off", Mode, "Whether this transaction is read-only."),
-    define("picodata.autocommit_before_ddl", Enum(&["on", "off", "auto"]), "on", Any,
+    define("picodata.autocommit_before_ddl", Enum(&["on", "off", "auto"]), "auto", Any,
         "Whether a schema change commits the open transaction. If auto, only one that cannot be rolled back does."),
     define("picodata.executor", Enum(&["auto", "light", "datafusion"]), "auto", Any, "The executor of statements."),
     define("picodata.memory_max", Integer(0, INT_MAX, Unit::Kilobytes), "0", Any,

@@ -61,7 +61,7 @@ impl Default for TypedVariables {
             is_read_uncommitted: false,
             is_read_only: false,
             is_deferrable: false,
-            commits_before_schema_change: true,
+            commits_before_schema_change: false,
             allows_early_commit: true,
             path_omits_public: false,
             executor: ExecutorChoice::Auto,

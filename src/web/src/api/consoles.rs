@@ -56,6 +56,7 @@ struct Statement {
 struct Open {
     #[serde(default)]
     lost_transaction: bool,
+    database: Option<String>,
 }
 
 #[derive(Deserialize, Hash)]
@@ -87,8 +88,8 @@ pub(super) async fn open(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Response, Failure> {
-    let (user, Open { lost_transaction }) = (logins.resume(&headers)?, read(&body)?);
-    let console = context.backend.open_console(user, peer, lost_transaction).await?;
+    let (user, Open { lost_transaction, database }) = (logins.resume(&headers)?, read(&body)?);
+    let console = context.backend.open_console(user, peer, database, lost_transaction).await?;
     // With a counter, a tab that has missed a new login or a restart could reach the session of another tab.
     let id = random_secret()?;
     logins.with_login(&headers, |login| login.consoles.insert(id.clone(), console))?;

@@ -78,8 +78,8 @@ impl ConsoleSession {
         outcome
     }
 
-    pub fn user(&self) -> u32 {
-        self.state().session.user()
+    pub fn is_of(&self, user: u32, database: model::DatabaseId) -> bool {
+        self.state().session.user() == user && self.client.identity.database_id == database
     }
 
     /// Whether a transaction block is open or has failed.

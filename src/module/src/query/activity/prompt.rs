@@ -4,10 +4,13 @@
 //! because an error over IPROTO could not also carry the state of the transaction.
 
 use super::console::{ConsoleSession, StatementOptions};
+use crate::bridge;
 use crate::host::session::{self, Settings};
 use crate::host::{Call, Session, logical_clock};
-use crate::{bridge, node};
+use crate::query::databases;
+use catalog::State;
 use foldhash::HashMap;
+use model::database::MAIN_ALIAS;
 use model::msgpack::{Reader, write_map_len, write_str};
 use model::options::{Options, items};
 use model::{Code, Error, Result};
@@ -24,7 +27,7 @@ use std::time::Duration;
 use wire::message::encode;
 
 const APPLICATION_NAME: &str = "picodata sql";
-const OPTIONS: &[&str] = &["in_transaction", "line", "column", "timeout", "lock_timeout", "idle_timeout"];
+const OPTIONS: &[&str] = &["database", "in_transaction", "line", "column", "timeout", "lock_timeout", "idle_timeout"];
 const MESSAGE_BYTES_MAX: usize = 4_096;
 const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
@@ -49,8 +52,8 @@ struct StatementError {
 /// `Unsupported` without a connection, or in a cluster without interactive transactions.
 pub fn serve_console_sql(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
-    let (text, options) = read_arguments(&bytes)?;
-    let prompt = find_or_open(call.session())?;
+    let (text, database, options) = read_arguments(&bytes)?;
+    let prompt = find_or_open(call.session(), &*databases::connect(database, call.session().user())?)?;
     let console = &prompt.0;
     console.begin_statement(text);
     let outcome = console.run(text, options);
@@ -73,7 +76,8 @@ pub fn serve_console_sql(call: &mut Call<'_>) -> Result<()> {
     call.reply(&reply)
 }
 
-fn read_arguments(args: &[u8]) -> Result<(&str, StatementOptions)> {
+/// Returns the statement, the name of its database, and the other options.
+fn read_arguments(args: &[u8]) -> Result<(&str, &str, StatementOptions)> {
     let (text, options) = match items(args)?[..] {
         [text] => (text, None),
         [text, options] => (text, Some(options)),
@@ -89,13 +93,14 @@ fn read_arguments(args: &[u8]) -> Result<(&str, StatementOptions)> {
         ..Settings::default()
     };
     let (start, is_in_transaction) = (Some((ordinal("line")?, ordinal("column")?)), options.flag("in_transaction")?);
-    Ok((Reader::new(text).str()?, StatementOptions { settings, start, is_in_transaction }))
+    let database = options.short_string("database")?.unwrap_or(MAIN_ALIAS);
+    Ok((Reader::new(text).str()?, database, StatementOptions { settings, start, is_in_transaction }))
 }
 
 /// Returns the console session of the caller's connection, opening one if needed.
 ///
 /// Does not yield, so the connection cannot be closed before its session is recorded.
-fn find_or_open(caller: &Session) -> Result<Rc<Prompt>> {
+fn find_or_open(caller: &Session, state: &State) -> Result<Rc<Prompt>> {
     if !session::is_connected() || caller.is_impersonating() || !logical_clock::cluster_has_transactions() {
         let message = "a console session needs a client's connection, and a cluster with interactive transactions";
         return Err(Error::new(Code::Unsupported, message).with_hint("call picodata.sql"));
@@ -106,24 +111,24 @@ fn find_or_open(caller: &Session) -> Result<Rc<Prompt>> {
         return Err(error.with_hint("wait for each result before you send the next statement"));
     }
     let block = match PROMPTS.with_borrow(|all| all.get(&connection).cloned()) {
-        Some(prompt) if !prompt.0.is_ended() && prompt.0.user() == caller.user() => return Ok(prompt),
-        // An operator has terminated the session, or the client has logged in as another user.
+        Some(prompt) if !prompt.0.is_ended() && prompt.0.is_of(caller.user(), state.database()) => return Ok(prompt),
+        // An operator has terminated the session, or the client has logged in as another user or chosen another database.
         Some(prompt) if prompt.0.is_in_transaction_block() => Block::Lost,
         _ => Block::None,
     };
-    let prompt = Rc::new(open(caller, block)?);
+    let prompt = Rc::new(open(caller, state, block)?);
     PROMPTS.with_borrow_mut(|all| all.insert(connection, Rc::clone(&prompt))).inspect(|replaced| replaced.0.end());
     Ok(prompt)
 }
 
-fn open(caller: &Session, block: Block) -> Result<Prompt> {
-    let (node, user, origin) = (node::get()?, caller.user(), caller.origin().clone());
+fn open(caller: &Session, state: &State, block: Block) -> Result<Prompt> {
+    let (user, origin) = (caller.user(), caller.origin().clone());
     // Users created outside picodata act as `admin`.
-    let name = node.state().access.roles.get(&user).map_or("admin", |role| &role.name).to_owned();
+    let name = state.access.roles.get(&user).map_or("admin", |role| &role.name).to_owned();
     let peer = session::peer_of(origin.id).unwrap_or(NO_ADDRESS);
     // Only PostgreSQL's dialect shows the server's end of a connection.
     let port = Port { address: NO_ADDRESS, sessions_max: 0, encryption: None };
-    let registration = super::register(user, name, &node.state(), peer, port)?;
+    let registration = super::register(user, name, state, peer, port)?;
     registration.client.variables().set("application_name", Some(APPLICATION_NAME), false)?;
     let console = Arc::new(ConsoleSession::new(Session::new(user, origin), registration, block));
     bridge::spawn(Arc::clone(&console).close_when_ended())?;

@@ -133,7 +133,12 @@ impl CatalogWriter for ClusterAdapter {
     async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
         access::temporary::check_change(self.client_session.as_deref(), &change)?;
         match self.has_transactional_ddl() {
-            true => self.add_to_draft(DraftChange::Schema(Box::new(change)), deadline).await?,
+            true => match self.add_to_draft(DraftChange::Schema(Box::new(change.clone())), deadline).await {
+                Err(refusal) if self.commits_early_for(&refusal) => {
+                    self.between_transactions(self.change_online(change, deadline), deadline).await?
+                }
+                added => added?,
+            },
             false => self.change_online(change, deadline).await?,
         }
         // The rest of the statement may use the objects that it has just created.
@@ -185,10 +190,14 @@ impl CatalogWriter for ClusterAdapter {
     }
 
     async fn change_placement(&self, statement: PlacementStatement, deadline: Instant) -> Result<Vec<String>> {
-        if self.has_transactional_ddl() && self.call.is_interactive && !statement.is_dry_run {
-            return Err(postgres::control::schema_change_in_transaction_error());
-        }
+        let is_in_transaction = self.has_transactional_ddl() && self.call.is_interactive && !statement.is_dry_run;
         let by = self.role();
-        self.propose(move || placement::execute_statement(&statement, by, Deadline::at(deadline))).await
+        let change = self.propose(move || placement::execute_statement(&statement, by, Deadline::at(deadline)));
+        match is_in_transaction {
+            true if !self.allows_early_commit() => Err(postgres::control::schema_change_in_transaction_error()),
+            // A routine has already committed.
+            true if !self.is_for_body => self.between_transactions(change, deadline).await,
+            _ => change.await,
+        }
     }
 }

@@ -4,6 +4,7 @@
 mod authorizer;
 mod call;
 mod catalog;
+mod early_commit;
 mod light_queries;
 mod migrations;
 mod nesting;
@@ -17,7 +18,6 @@ mod snapshots;
 mod write_groups;
 mod writer;
 
-use crate::access;
 use crate::host::Session;
 use crate::host::audit::Client;
 use crate::query::admission::StatementAuthorization;

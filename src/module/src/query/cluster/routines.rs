@@ -9,7 +9,7 @@ use crate::router::coordinator::StatementScope;
 use crate::storage;
 use async_trait::async_trait;
 use model::{Code, Error, Result, Routine, Value};
-use sql::cluster::{RoutineRunner, ScriptInput};
+use sql::cluster::{RoutineRunner, Schema, ScriptInput};
 use sql::result::StatementResult;
 use std::sync::Arc;
 use std::time::Instant;
@@ -46,6 +46,13 @@ impl RoutineRunner for ClusterAdapter {
         deadline: Instant,
     ) -> Result<Vec<u8>> {
         self.check_lua_is_available()?;
+        let mut definitions = definitions;
+        if self.admission.schema().has_draft() && self.allows_early_commit() {
+            // Lua sees only committed definitions.
+            self.between_transactions(async { Ok(()) }, deadline).await?;
+            self.admission.reauthorize()?;
+            definitions = self.admission.schema().definitions_version();
+        }
         let (routine, role) = (Arc::clone(routine), self.role());
         let client = self.client.clone();
         let run = self.work_in_statement(move |caller: &StatementScope| match caller.is_open() {

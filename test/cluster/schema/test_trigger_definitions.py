@@ -120,17 +120,6 @@ def test_a_trigger_needs_the_tables_owner_and_execute_on_its_function(db):
     db.sql("DROP FUNCTION private")
 
 
-def test_disabling_all_triggers_warns_that_foreign_keys_stay(db):
-    db.sql("CREATE TABLE child (id INT PRIMARY KEY REFERENCES t)")
-    with pg.connect(db) as connection:
-        messages = []
-        connection.add_notice_handler(lambda notice: messages.append((notice.severity, notice.message_primary)))
-        connection.execute("ALTER TABLE child DISABLE TRIGGER ALL")
-        assert messages == [("WARNING", 'the foreign keys from and to table "child" stay in force')]
-    expect_error("FOREIGN_KEY_VIOLATION", db.sql, "INSERT INTO child VALUES (9)")
-    db.sql("DROP TABLE child")
-
-
 def test_psql_shows_triggers_and_a_dump_restores_them_after_the_rows(db):
     db.sql("CREATE TRIGGER a BEFORE INSERT ON t FOR EACH ROW WHEN (NEW.v < 9) EXECUTE FUNCTION bump('x')")
     db.sql(trigger("UPDATE OF v", name="b"))

@@ -101,7 +101,10 @@ impl State {
         }
         completed.apply(&mut after)?;
         after.validate()?;
-        self.schema.check_foreign_keys_still_valid(&after)?;
+        // Foreign keys follow a converted column, and `check_converted_keys` checks their types.
+        if !matches!(alteration, Alteration::Convert { .. }) {
+            self.schema.check_foreign_keys_still_valid(&after)?;
+        }
         Ok(completed)
     }
 

@@ -12,6 +12,7 @@ use boot::memtx::Priority;
 use catalog::{ExistingRowsAction, PendingTableWork, SchemaChangeId, State};
 use crud::compare::field_of;
 use crud::{Layout, RowWriter};
+use model::msgpack::Reader;
 use model::{Code, Error, Result};
 use sharding::MovePhase;
 use std::sync::Arc;
@@ -21,6 +22,22 @@ const SLICE_ROWS: usize = 256;
 const SLICE_BYTES: usize = 256 << 10;
 /// The timeout for Raft entries to be applied here. After it, the leader must repeat its request.
 const LOG_TIMEOUT_MS: u64 = 5_000;
+
+/// A row that lacks columns, as it was read and as it must be stored.
+struct ShortRow {
+    key: Vec<u8>,
+    read: Vec<u8>,
+    completed: Vec<u8>,
+}
+
+impl ShortRow {
+    /// Errors: those of the table's constraints and expressions.
+    fn new(layout: &Layout, read: Vec<u8>) -> Result<Self> {
+        let mut key = Vec::with_capacity(32);
+        RowWriter::new(layout, 0).key_of_stored(&read, &mut key)?;
+        Ok(Self { key, completed: layout.prepare_tuple(&read)?.into_owned(), read })
+    }
+}
 
 /// Validates the existing rows and fills in their missing columns, as `work` requires.
 ///
@@ -41,7 +58,7 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
         check_change_is_pending(node, change)?;
     }
     let mut rows = Space(work.table.id).iterate(0, IteratorKind::All, &[0x90])?;
-    let mut has_more = true;
+    let (mut has_more, field_count) = (true, layout.table.first_column_field() + layout.width());
     while has_more {
         let (mut short, mut bytes, mut slice) = (Vec::new(), 0, TimeSlice::default());
         while bytes < SLICE_BYTES && !slice.is_over() {
@@ -51,13 +68,10 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
                 break;
             }
             bytes += row.len().max(SLICE_BYTES / SLICE_ROWS);
-            if !uncommitted.replaces(&row) {
+            if work.rows == ExistingRowsAction::Backfill && Reader::new(&row).array_len()? < field_count {
+                short.push(ShortRow::new(&layout, row)?);
+            } else if !uncommitted.replaces(&row) {
                 layout.verify(&row)?;
-            }
-            if work.rows == ExistingRowsAction::Backfill && layout.padded(&row)?.is_some() {
-                let mut key = Vec::new();
-                RowWriter::new(&layout, 0).key_of_stored(&row, &mut key)?;
-                short.push(key);
             }
         }
         backfill(node, change, work, &layout, &short)?;
@@ -100,21 +114,21 @@ pub fn check_change_is_pending(node: &Node, change: SchemaChangeId) -> Result<()
     if is_pending { Ok(()) } else { Err(Error::new(Code::SchemaChanged, "the schema change has already ended")) }
 }
 
-/// Rewrites the rows with these keys, retrying after a conflict with another writer.
+/// Rewrites these rows, retrying after a conflict with another writer.
 fn backfill(
     node: &Node,
     change: SchemaChangeId,
     work: &PendingTableWork,
     layout: &Layout,
-    keys: &[Vec<u8>],
+    rows: &[ShortRow],
 ) -> Result<()> {
-    if keys.is_empty() {
+    if rows.is_empty() {
         return Ok(());
     }
     failpoint::trigger("schema.backfilling");
     loop {
         check_change_is_pending(node, change)?;
-        match if layout.is_sharded() { backfill_locally(layout, keys) } else { backfill_through_raft(node, work, keys) }
+        match if layout.is_sharded() { backfill_locally(layout, rows) } else { backfill_through_raft(node, work, rows) }
         {
             Err(error) if error.code == Code::Conflict => {}
             result => return result,
@@ -122,13 +136,13 @@ fn backfill(
     }
 }
 
-fn backfill_locally(layout: &Layout, keys: &[Vec<u8>]) -> Result<()> {
+fn backfill_locally(layout: &Layout, rows: &[ShortRow]) -> Result<()> {
     let space = Space(layout.table.id);
     let transaction = Transaction::begin()?;
-    for key in keys {
+    for ShortRow { key, read, completed } in rows {
         // A row may have changed since it was read.
         let Some(row) = space.get(0, key)?.map(|row| row.to_vec()) else { continue };
-        let completed = layout.prepare_tuple(&row)?;
+        let completed = if row == *read { completed.into() } else { layout.prepare_tuple(&row)? };
         if *completed != row {
             memory::charge_row(layout.table.id, completed.len(), Priority::Growth)?;
             space.replace(&completed)?;
@@ -139,13 +153,13 @@ fn backfill_locally(layout: &Layout, keys: &[Vec<u8>]) -> Result<()> {
 
 /// Backfills a global table. The master of the first replicaset proposes the update through Raft, and the others wait
 /// for it.
-fn backfill_through_raft(node: &Node, work: &PendingTableWork, keys: &[Vec<u8>]) -> Result<()> {
+fn backfill_through_raft(node: &Node, work: &PendingTableWork, rows: &[ShortRow]) -> Result<()> {
     if work.adds_unique {
         let message = "a global table cannot get a unique index while its rows are rewritten";
         return Err(Error::new(Code::Unsupported, message)
             .with_hint("create the unique index separately, after the conversion or the same index without UNIQUE"));
     }
-    let state = node.state();
+    let (state, keys) = (node.state(), || rows.iter().map(|row| &row.key));
     if state.topology.replicasets.keys().next() != Some(&state.topology.instance(&node.me.name)?.replicaset) {
         // The first replicaset's master does the backfill. Wait on the rows and not on that replicaset, which may leave
         // the cluster before it finishes.
@@ -153,11 +167,11 @@ fn backfill_through_raft(node: &Node, work: &PendingTableWork, keys: &[Vec<u8>])
             let row = Space(work.table.id).get(0, key).ok().flatten();
             row.is_some_and(|row| field_of(&row.to_vec(), work.table.columns.len() - 1).is_none())
         };
-        let is_over = |state: &State| (state.schema.pending.is_none() || !keys.iter().any(is_short)).then_some(());
+        let is_over = |state: &State| (state.schema.pending.is_none() || !keys().any(is_short)).then_some(());
         return node.wait_for(Deadline::after_ms(LOG_TIMEOUT_MS), "rows of a global table", is_over);
     }
     let is_there = |key: &&Vec<u8>| !matches!(Space(work.table.id).get(0, key), Ok(None));
-    let keys: Vec<&[u8]> = keys.iter().filter(is_there).map(Vec::as_slice).collect();
+    let keys: Vec<&[u8]> = keys().filter(is_there).map(Vec::as_slice).collect();
     router::global::fill_missing_columns(&work.table, &keys, Deadline::after_ms(LOG_TIMEOUT_MS)).map_err(|error| {
         match error.code {
             Code::Unknown => Error { code: Code::NotReady, ..error },

@@ -37,6 +37,8 @@ use std::sync::Arc;
 const CONSTANT_BYTES_MAX: usize = 64 << 10;
 /// The maximum depth of a kernel's expression, which DataFusion evaluates recursively on a fiber.
 const DEPTH_MAX: usize = 8;
+/// A longer result must be charged to the limits on the sizes of values.
+const SHORT_TEXT_BYTES_MAX: usize = 1_024;
 
 #[derive(Serialize, Deserialize)]
 struct Definition {
@@ -48,6 +50,17 @@ struct Definition {
 struct ExprKernel {
     schema: SchemaRef,
     expr: PhysicalExprRef,
+    /// The same function for a short ASCII text, for which building a batch would take most of the time.
+    of_ascii: Option<fn(&str) -> String>,
+}
+
+fn ascii_function(expr: &logical::Expr) -> Option<fn(&str) -> String> {
+    let logical::Expr::ScalarFunction(call) = expr else { return None };
+    match (call.name(), &call.args[..]) {
+        ("lower", [logical::Expr::Column(_)]) => Some(str::to_ascii_lowercase),
+        ("upper", [logical::Expr::Column(_)]) => Some(str::to_ascii_uppercase),
+        _ => None,
+    }
 }
 
 /// Whether `Value` represents all values of a type.
@@ -68,8 +81,9 @@ fn unsupported_type() -> Error {
 impl ExprKernel {
     fn new(expr: &logical::Expr, inputs: Vec<Field>) -> DfResult<Self> {
         let schema = DFSchema::try_from(Schema::new(inputs))?;
+        let of_ascii = ascii_function(expr);
         let expr = create_physical_expr(expr, &schema, &ExecutionProps::new(), &Default::default())?;
-        Ok(Self { schema: Arc::clone(schema.inner()), expr })
+        Ok(Self { schema: Arc::clone(schema.inner()), expr, of_ascii })
     }
 
     fn evaluate(&self, inputs: Vec<ScalarValue>) -> DfResult<ScalarValue> {
@@ -84,6 +98,12 @@ impl ExprKernel {
 
 impl Kernel for ExprKernel {
     fn call(&self, arguments: &[&Value]) -> Result<Value> {
+        if let (Some(function), [Value::Text(text)]) = (self.of_ascii, arguments)
+            && text.len() <= SHORT_TEXT_BYTES_MAX
+            && text.is_ascii()
+        {
+            return Ok(Value::Text(function(text)));
+        }
         let mismatch = || Error::internal("a value of a function has another type than the plan expects");
         let inputs =
             arguments.iter().zip(self.schema.fields()).map(|(value, field)| scalar_of(value, field.data_type()));

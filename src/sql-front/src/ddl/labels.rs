@@ -5,8 +5,8 @@
 
 use crate::expand::function::cast;
 use crate::expand::views::parse_view_query;
-use crate::program::parse_text;
 use crate::program::user_calls::qualify_user_calls;
+use crate::program::{parse_text, variable_of_placeholder};
 use model::enums::Relabeling;
 use model::user_type::{LabelRename, StoredText, TypeAlteration, TypeChange};
 use model::{Code, ColumnType, CompiledExpression, Error, Result, SchemaChange, Value, array};
@@ -15,8 +15,19 @@ use sql_cluster::Schema;
 use sql_syntax::printing::to_sql;
 use sql_syntax::walk::{self, RewritingVisitor, Tree};
 use sql_syntax::{fold_case, literal, parts};
-use sqlparser::ast::{self, Expr, Query, SelectItem};
+use sqlparser::ast::{self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, SelectItem};
 use std::fmt::Display;
+
+/// The functions that take arguments of any type. A string among them is a text, but a parameter gets no type.
+const TAKE_ANY_TYPE: [&str; 7] = [
+    "concat",
+    "concat_ws",
+    "format",
+    "json_build_array",
+    "json_build_object",
+    "jsonb_build_array",
+    "jsonb_build_object",
+];
 
 /// Returns None if the cluster cannot rename a label that is in use.
 ///
@@ -84,6 +95,7 @@ impl Rewriter<'_> {
         if count == 0 {
             return Ok(None);
         }
+        walk::change(&mut probe, &mut Leaves(cast_free_arguments))?;
         let (mut types, mut is_changed) = (infer(probe, count)?.into_iter(), false);
         self.visit_candidates(&mut tree, |expr, text| {
             if let Some(new) =
@@ -150,6 +162,20 @@ impl Rewriter<'_> {
 
 fn placeholder(number: usize) -> Expr {
     Expr::value(ast::Value::Placeholder(format!("${number}")))
+}
+
+/// Gives the type TEXT to the placeholders among the arguments of `TAKE_ANY_TYPE`.
+fn cast_free_arguments(expr: &mut Expr) -> Result<()> {
+    let Expr::Function(ast::Function { name, args: FunctionArguments::List(list), .. }) = expr else { return Ok(()) };
+    let takes_any = TAKE_ANY_TYPE.contains(&name.to_string().to_lowercase().trim_matches('"'));
+    for argument in list.args.iter_mut().filter(|_| takes_any) {
+        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument
+            && variable_of_placeholder(value).is_some()
+        {
+            *value = cast(value.clone(), ColumnType::Text)?;
+        }
+    }
+    Ok(())
 }
 
 /// Replaces the name of an input with a NULL of its type, and a whole row of a trigger with NULL.

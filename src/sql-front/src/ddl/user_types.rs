@@ -23,6 +23,8 @@ use sqlparser::ast::Expr;
 pub(super) fn user_type_change(change: &TypeChange, schema: &dyn Schema, user: String) -> Result<SchemaChange> {
     use TypeAlteration::{Rename, RenameLabel};
     if let TypeChange::Alter { name, alteration: RenameLabel { from, to } } = change
+        // The plain change is enough for an enum that nothing uses.
+        && schema.with_change(&SchemaChange::Type(change.clone())).and_then(|_| check_not_in_casts(name, schema)).is_err()
         && let Some(renamed) = super::labels::rename(name, Relabeling { from: from.clone(), to: to.clone() }, schema)?
     {
         return Ok(renamed);

@@ -169,15 +169,15 @@ impl State {
         for changed in after.schema.changed_at(version) {
             let before = staging.before.get(&changed.id);
             let has_grown = before.is_some_and(|old| old.columns.len() < changed.columns.len());
-            let has_new_key = before.is_some_and(|old| resharding::has_new_key(old, &changed));
-            if has_new_key {
+            let is_replaced = before.is_some_and(|old| resharding::needs_successor(old, &changed));
+            if is_replaced {
                 // Unless it has a successor, a table that gets a new primary key is empty. Mark it truncated, so that it
                 // is not served until the master has altered its space.
                 after.schema.make_mut().truncated.insert(changed.id, pending.id);
             }
             after.schema.make_mut().edit(&changed.name, version, |table| {
                 table.rewrites.derived.clear();
-                if has_grown || has_new_key {
+                if has_grown || is_replaced {
                     table.rewrites.version_min = version;
                 }
             });

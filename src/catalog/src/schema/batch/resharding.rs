@@ -13,7 +13,7 @@ use crate::state::State;
 use model::{Table, TableId};
 
 /// Whether a batch changes the primary index of a table, or the buckets of its rows.
-pub(crate) fn has_new_key(before: &Table, after: &Table) -> bool {
+fn has_new_key(before: &Table, after: &Table) -> bool {
     before.primary_key != after.primary_key || before.sharding_key() != after.sharding_key()
 }
 

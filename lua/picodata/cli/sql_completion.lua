@@ -33,8 +33,8 @@ local BEFORE_TABLE = set_of('from join into update table truncate references vie
 -- The system tables do not list themselves.
 local SYSTEM_TABLES = set_of([[_pico_bucket _pico_column _pico_foreign_key _pico_index _pico_instance _pico_lock
     _pico_membership _pico_move _pico_outdated_definition _pico_privilege _pico_query _pico_queue _pico_replicaset
-    _pico_role _pico_routine _pico_rule _pico_schedule _pico_sequence _pico_setting _pico_statement _pico_table
-    _pico_task _pico_tier _pico_transaction _pico_user _pico_view]])
+    _pico_role _pico_routine _pico_rule _pico_schedule _pico_schema_change _pico_sequence _pico_setting
+    _pico_statement _pico_table _pico_task _pico_tier _pico_transaction _pico_user _pico_view]])
 
 local TABLES = 'SELECT name FROM _pico_table UNION ALL SELECT name FROM _pico_view'
 local COLUMNS = 'SELECT DISTINCT name FROM _pico_column'

@@ -4,18 +4,42 @@ use crate::column_codec::ColumnCodec;
 use crate::compare::field_of;
 use model::msgpack::{self, Reader};
 use model::program::EvalContext;
-use model::temporary::is_temporary;
-use model::{Code, Durability, Error, Result, Table, Value};
+use model::{Code, ColumnType, Durability, Error, ForeignKey, Result, Table, Value};
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-fn has_only_lost_foreign_keys(new: &Table, old: &Table) -> bool {
+/// Whether the checks between rows that were made for `old` are enough for `new`.
+fn needs_no_further_checks(new: &Table, old: &Table) -> bool {
     let (new, old) = (&new.constraints, &old.constraints);
+    let is_known = |key: &ForeignKey| {
+        old.foreign_keys.contains(key) || old.foreign_keys.contains(&ForeignKey { is_valid: false, ..key.clone() })
+    };
     new.key_added_at <= old.key_added_at
-        && new.global_unique == old.global_unique
-        && new.foreign_keys.iter().all(|key| old.foreign_keys.contains(key))
+        && new.global_unique.iter().all(|unique| old.global_unique.iter().any(|known| known.index == unique.index))
+        && new.foreign_keys.iter().all(is_known)
         && new.referenced_by.iter().all(|child| old.referenced_by.contains(child))
+}
+
+/// Whether a row that was written for `old` has all values that `new` derives, and has missed no trigger.
+fn needs_no_further_values(new: &Table, old: &Table) -> bool {
+    let (now, before) = (&new.rewrites, &old.rewrites);
+    now.order == before.order
+        && (now.derived.is_empty() || now.derived == before.derived)
+        && (now.version_min == before.version_min
+            || new.columns.len() == old.columns.len() && new.triggers == old.triggers)
+}
+
+/// Whether all stored values of a column stay valid, with the same meaning, when its type changes from `old` to `new`.
+pub fn keeps_values(old: ColumnType, new: ColumnType) -> bool {
+    match (old, new) {
+        (ColumnType::Enum(old), ColumnType::Enum(new)) => {
+            let mut labels = new.labels.iter();
+            old.labels.iter().all(|label| labels.any(|other| other == label))
+        }
+        (ColumnType::Array(old), ColumnType::Array(new)) => keeps_values(old.into(), new.into()),
+        _ => old.widens_to(new),
+    }
 }
 
 /// A table definition compiled for reading and writing rows.
@@ -113,8 +137,9 @@ impl Layout {
     /// Whether every tuple that was valid for an earlier definition is valid for this one, and needs no further locks.
     pub fn accepts_tuples_of(&self, earlier: &Layout) -> bool {
         let (new, old) = (&self.table, &earlier.table);
-        let is_same =
-            |(a, b): (&model::Column, &model::Column)| (a.ty, a.hidden) == (b.ty, b.hidden) && a.nullable >= b.nullable;
+        let is_same = |(a, b): (&model::Column, &model::Column)| {
+            keeps_values(b.ty, a.ty) && a.hidden == b.hidden && a.nullable >= b.nullable
+        };
         let is_new_unique = |index: &model::Index| index.unique && !old.indexes.contains(index);
         new.columns.len() >= old.columns.len()
             && new.columns.iter().zip(&old.columns).all(is_same)
@@ -123,9 +148,7 @@ impl Layout {
             && new.columns[old.columns.len()..].iter().all(|column| column.nullable && column.expression.is_none())
             && !new.indexes.iter().any(is_new_unique)
             && new.checks.iter().all(|check| old.checks.contains(check))
-            && (&new.rewrites, &new.location) == (&old.rewrites, &old.location)
-            // A transaction may itself drop the table at the other end of a temporary table's foreign key.
-            && (new.constraints == old.constraints || is_temporary(&new.name) && has_only_lost_foreign_keys(new, old))
+&& new.location == old.location && needs_no_further_values(new, old) && needs_no_further_checks(new, old)
     }
 
     /// Whether scans show a stored tuple.

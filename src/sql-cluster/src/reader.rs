@@ -99,6 +99,11 @@ pub trait DataReader: Authorizer + 'static {
         Err(Error::new(Code::Unsupported, "sessions and advisory locks are not available here"))
     }
 
+    /// Carries out `pg_export_snapshot`.
+    async fn export_snapshot(&self, _deadline: Instant) -> Result<String> {
+        Err(Error::new(Code::Unsupported, "a snapshot cannot be exported here"))
+    }
+
     /// Checks the caller's privileges for a call of a function on sequences, and carries it out.
     async fn call_sequence(&self, _call: SequenceCall, _deadline: Instant) -> Result<i64> {
         Err(Error::new(Code::Unsupported, "the functions on sequences are not available here"))

@@ -15,6 +15,7 @@ pub enum Effect {
     Terminate,
     Sleep,
     Notify,
+    ExportSnapshot,
     SetConfig,
     ReadSetting,
     Sequence(SequenceFunction),
@@ -51,7 +52,7 @@ pub const SET_CONFIG: &str = "set_config";
 /// `current_setting` in a query that also calls `set_config`, so that the order of the calls matters.
 pub const READ_SETTING: &str = "read_setting";
 
-pub const FUNCTIONS: [(&str, Effect); 21] = [
+pub const FUNCTIONS: [(&str, Effect); 22] = [
     ("pg_advisory_lock", lock(false, false, true)),
     ("pg_advisory_lock_shared", lock(true, false, true)),
     ("pg_advisory_xact_lock", lock(false, true, true)),
@@ -67,6 +68,7 @@ pub const FUNCTIONS: [(&str, Effect); 21] = [
     ("pg_terminate_backend", Effect::Terminate),
     ("pg_sleep", Effect::Sleep),
     ("pg_notify", Effect::Notify),
+    ("pg_export_snapshot", Effect::ExportSnapshot),
     (SET_CONFIG, Effect::SetConfig),
     (READ_SETTING, Effect::ReadSetting),
     SequenceFunction::Next.entry(),

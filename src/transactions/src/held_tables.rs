@@ -5,6 +5,7 @@
 //! rule compares definitions, so it also covers an operation that knows nothing of it.
 
 use crate::intents::serialization_error;
+use crud::layout::keeps_values;
 use model::{Column, Result, Table, TableId, TableLocation};
 use std::sync::Arc;
 
@@ -58,7 +59,8 @@ fn change_of_rows(held: &Table, now: &Table) -> Option<&'static str> {
         triggers: _,
     } = now;
     let is_kept = |(at, old): (usize, &Column)| {
-        old.hidden || columns.get(at).is_some_and(|new| !new.hidden && new.name == old.name && new.ty == old.ty)
+        old.hidden
+            || columns.get(at).is_some_and(|new| !new.hidden && new.name == old.name && keeps_values(old.ty, new.ty))
     };
     if (*id, *state) != (held.id, held.state) {
         Some("dropped or replaced")

@@ -114,8 +114,23 @@ pub const LOCKS: SystemTable = SystemTable::own(
     |_, _| Vec::new(),
 );
 
+/// The progress of the pending schema change, collected from all masters.
+pub const SCHEMA_CHANGE: SystemTable = SystemTable::own(
+    "_pico_schema_change",
+    &[
+        ("id", NUMBER),
+        ("object_name", TEXT),
+        ("instance", TEXT),
+        ("phase", TEXT),
+        ("rows_done", NUMBER),
+        ("rows_total", NUMBER),
+        ("started_at", ColumnType::TimestampTz),
+    ],
+    |_, _| Vec::new(),
+);
+
 /// The tables whose rows the module collects from the instances.
-const COLLECTED: [&SystemTable; 4] = [&QUERIES, &STATEMENTS, &TRANSACTIONS, &LOCKS];
+const COLLECTED: [&SystemTable; 5] = [&QUERIES, &STATEMENTS, &TRANSACTIONS, &LOCKS, &SCHEMA_CHANGE];
 
 /// The tables whose rows come from the catalog.
 pub fn all() -> impl Iterator<Item = &'static SystemTable> {

@@ -78,6 +78,25 @@ pub(super) fn is_truncated(parts: &[PendingChange], table: TableId) -> bool {
 }
 
 impl State {
+    fn can_grant(&self, holder: TransactionId, target: LockTarget, mode: TableLockMode) -> bool {
+        self.transactions.conflicts(Some(holder), target, mode).all(|lock| !lock.is_granted)
+            && (self.holder_of_commit() == Some(holder) || !self.is_changed_online(target))
+    }
+
+    pub(super) fn request_locks(
+        &mut self,
+        holder: TransactionId,
+        command: u32,
+        locks: &[(LockTarget, TableLockMode)],
+        may_grant: bool,
+    ) -> Changes {
+        let may_grant = may_grant && locks.iter().all(|(target, mode)| self.can_grant(holder, *target, *mode));
+        for (target, mode) in locks {
+            self.request_lock(holder, command, *target, *mode, may_grant)?;
+        }
+        Ok(vec![Change::Locks])
+    }
+
     pub(super) fn request_lock(
         &mut self,
         holder: TransactionId,
@@ -86,8 +105,7 @@ impl State {
         mode: TableLockMode,
         may_grant: bool,
     ) -> Changes {
-        let is_free = self.transactions.conflicts(Some(holder), target, mode).all(|lock| !lock.is_granted);
-        let is_granted = may_grant && is_free && !self.is_changed_online(target);
+        let is_granted = may_grant && self.can_grant(holder, target, mode);
         let locks = &mut self.transactions.make_mut().locks;
         match locks.iter().position(|lock| (lock.target, lock.mode, lock.holder) == (target, mode, holder)) {
             Some(at) => locks[at].is_granted = is_granted,

@@ -5,12 +5,14 @@
 
 mod draft;
 mod locks;
+mod online;
 mod step;
 #[cfg(test)]
 mod tests;
 
 pub use draft::{Draft, is_draft_version};
 pub use locks::Lock;
+pub use online::ChangeStages;
 pub use step::{DraftChange, PlannedStep, Step, StepRequest};
 
 use crate::apply::{Change, Changes, conflict};
@@ -43,6 +45,8 @@ pub struct OpenTransaction {
     /// Earlier commands are over, so a delayed entry of theirs is refused.
     command_min: u32,
     pub draft: Option<Shared<Draft>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    held_change: Option<online::HeldChange>,
 }
 
 /// An operation of an open transaction.
@@ -58,15 +62,37 @@ pub struct TransactionOp {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Action {
     /// Requests a lock. With `may_grant` it is granted unless another is in the way; without, a grant is taken back.
-    Lock { target: LockTarget, mode: TableLockMode, may_grant: bool },
+    Lock {
+        target: LockTarget,
+        mode: TableLockMode,
+        may_grant: bool,
+    },
+    /// Like `Lock`, for several locks that are granted together or not at all.
+    LockAll {
+        locks: Vec<(LockTarget, TableLockMode)>,
+        may_grant: bool,
+    },
+    /// Frees the locks from a command on. If the schema change is still pending, its commit waits for `AllowCommit`.
+    HoldCommit {
+        change: crate::SchemaChangeId,
+        unlock_from: u32,
+    },
+    AllowCommit,
     /// Takes over the locks of the transaction that a schema change has committed early.
-    Adopt { from: TransactionId },
+    Adopt {
+        from: TransactionId,
+    },
     /// Adds a step to the draft.
     Stage(Box<StepRequest>),
     /// Undoes the locks and steps from a command on.
-    RollBack { to: u32 },
+    RollBack {
+        to: u32,
+    },
     /// Like `Op::CommitGlobalRows`; also installs the draft and frees the locks.
-    Commit { writes: Vec<GlobalTableWrite>, prepared: Option<PreparedTransaction> },
+    Commit {
+        writes: Vec<GlobalTableWrite>,
+        prepared: Option<PreparedTransaction>,
+    },
     /// Discards the draft and frees the locks.
     Release,
 }
@@ -76,6 +102,9 @@ impl fmt::Display for TransactionOp {
         write!(f, "transaction {}: ", self.id)?;
         match &self.action {
             Action::Lock { target, mode, .. } => write!(f, "lock {target:?} in mode {mode:?}"),
+            Action::LockAll { locks, .. } => write!(f, "lock {} tables for a schema change", locks.len()),
+            Action::HoldCommit { change, .. } => write!(f, "hold the commit of schema change {change}"),
+            Action::AllowCommit => f.write_str("allow the commit of its schema change"),
             Action::Adopt { from } => write!(f, "adopt the locks of {from}"),
             Action::Stage(request) => write!(f, "command {}: {}", self.command, request.change.as_op(request.by)),
             Action::RollBack { to } => write!(f, "roll back from command {to} on"),
@@ -92,7 +121,7 @@ pub fn lost_error() -> Error {
 }
 
 /// The error for an entry that must wait for another transaction or schema change.
-fn busy_error() -> Error {
+pub fn busy_error() -> Error {
     Error::new(Code::LockNotAvailable, "an open transaction has locked or changed an object of the schema change")
         .with_hint("find it in pg_locks, and try again when it has ended")
 }
@@ -145,6 +174,15 @@ impl State {
         }
         let changes = match action {
             Action::Lock { target, mode, may_grant } => after.request_lock(id, command, *target, *mode, *may_grant)?,
+            Action::LockAll { locks, may_grant } => after.request_locks(id, command, locks, *may_grant)?,
+            Action::HoldCommit { change, unlock_from } => {
+                after.set_held_change(id, Some(*change));
+                after.roll_back_transaction(id, *unlock_from, version)?
+            }
+            Action::AllowCommit => {
+                after.set_held_change(id, None);
+                vec![Change::Locks]
+            }
             Action::Adopt { from } => after.adopt_locks(id, *from)?,
             Action::Stage(request) => {
                 after.within(request.database, |it| it.stage_step(id, command, request, version))?
@@ -176,6 +214,7 @@ impl State {
             incarnation,
             command_min: 0,
             draft: None,
+            held_change: None,
         });
         Ok(())
     }
@@ -197,7 +236,8 @@ impl State {
 
     pub(crate) fn release_transaction(&mut self, id: TransactionId, version: u64) -> Vec<Change> {
         // This cannot fail, because no step is left to replay.
-        let changes = self.roll_back_transaction(id, 0, version).unwrap_or_default();
+        let mut changes = self.roll_back_transaction(id, 0, version).unwrap_or_default();
+        changes.extend(self.abort_held_change(id, version));
         self.transactions.make_mut().all.retain(|open| open.id != id);
         changes
     }
@@ -210,6 +250,10 @@ impl State {
             if !is_alive || have_definitions_changed && self.rebase_draft(open.id).is_err() {
                 changes.extend(self.release_transaction(open.id, version));
             }
+        }
+        // The abort of a held change has changed definitions again.
+        if changes.iter().any(|change| matches!(change, Change::SchemaAborted { .. })) {
+            changes.extend(self.reconcile_transactions(true, version));
         }
         changes
     }

@@ -33,7 +33,7 @@ pub(super) fn pending_change_steps(view: &View<'_>) -> Vec<Step> {
     if have_masters && !replicas.is_empty() {
         return vec![Step::ApplySchema { id, instances: replicas }];
     }
-    if unready.is_empty() {
+    if unready.is_empty() && !view.state.is_held_change_built() {
         return vec![propose(view, Op::SchemaCommit { id }, StatePart::Schema)];
     }
     vec![]

@@ -220,6 +220,10 @@ impl Session<'_> {
             Control::Release(name) => self.release(name, sql).await?,
             Control::RollbackTo(name) => self.roll_back_to(name, sql).await?,
             Control::SetTransaction(modes) => self.set_transaction(*modes).await?,
+            Control::SetSnapshot(_) => {
+                self.warn_outside_block("SET TRANSACTION");
+                self.run_sql(sql, ExecutionOptions::default()).await?;
+            }
             Control::SetConstraints { .. } | Control::SetLockTimeout(_) => {
                 self.warn_outside_block(&sql.tag.name);
                 self.run_sql(sql, ExecutionOptions::default()).await?;

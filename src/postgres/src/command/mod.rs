@@ -192,7 +192,7 @@ fn control_tag(control: &Control, text: &str) -> Tag {
         Control::Rollback | Control::RollbackTo(_) => "ROLLBACK",
         Control::Savepoint(_) => "SAVEPOINT",
         Control::Release(_) => "RELEASE",
-        Control::SetTransaction(_) | Control::SetLockTimeout(_) => "SET",
+        Control::SetTransaction(_) | Control::SetSnapshot(_) | Control::SetLockTimeout(_) => "SET",
         Control::SetConstraints { .. } => "SET CONSTRAINTS",
     })
 }

@@ -23,6 +23,8 @@ pub enum Control {
     Release(String),
     RollbackTo(String),
     SetTransaction(TransactionModes),
+    /// The result of `pg_export_snapshot`.
+    SetSnapshot(String),
     /// None, for 0 or DEFAULT, sets no limit.
     SetLockTimeout(Option<Duration>),
     SetConstraints {
@@ -265,7 +267,11 @@ fn set(words: &mut Words<'_>) -> Option<Result<Control>> {
         return Some(match words.peek() {
             "" => words.expected("ISOLATION LEVEL, READ ONLY or READ WRITE"),
             word if word.eq_ignore_ascii_case("snapshot") => {
-                Err(Error::new(Code::Unsupported, "SET TRANSACTION SNAPSHOT is not supported"))
+                words.skip();
+                words.string().map_or_else(
+                    || words.expected("the name of a snapshot, in quotes"),
+                    |name| Ok(Control::SetSnapshot(name)),
+                )
             }
             _ => modes(words).map(Control::SetTransaction),
         });

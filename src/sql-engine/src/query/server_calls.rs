@@ -46,6 +46,9 @@ impl RunningQuery {
         if effect == Effect::Notify {
             return self.notify_for_rows(columns, reached).await;
         }
+        if effect == Effect::ExportSnapshot {
+            return self.export_snapshot(reached).await;
+        }
         if let Effect::Sequence(function) = effect {
             let mut values = Vec::with_capacity(reached.len());
             for row in 0..reached.len() {
@@ -82,6 +85,13 @@ impl RunningQuery {
             self.site.cluster.call_server(ServerCall::Channels(actions), self.site.deadline).await?;
         }
         Ok(Arc::new((0..reached.len()).map(|row| reached.value(row).then_some("")).collect::<StringViewArray>()))
+    }
+
+    /// All rows that reach the call get the same snapshot.
+    async fn export_snapshot(&self, reached: &BooleanArray) -> Result<ArrayRef> {
+        let is_reached = reached.true_count() > 0;
+        let name = if is_reached { Some(self.site.cluster.export_snapshot(self.site.deadline).await?) } else { None };
+        Ok(Arc::new(reached.values().iter().map(|is| name.as_ref().filter(|_| is)).collect::<StringViewArray>()))
     }
 
     /// Calls `set_config` or `current_setting` for each row that reaches the call.

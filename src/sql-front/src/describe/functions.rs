@@ -148,7 +148,7 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("pg_sleep", &[FLOAT8], Type::VOID),
     ("pg_notify", &[TEXT, TEXT], Type::VOID),
     ("pg_notification_queue_usage", &[], FLOAT8),
-    ("pg_listening_channels", &[], TEXT),
+    ("pg_listening_channels pg_export_snapshot", &[], TEXT),
 ];
 
 /// Returns the types of a function's parameters and of its result, for arguments of these types.

@@ -38,7 +38,7 @@ pub fn void_field() -> Field {
 pub fn result_field(effect: Effect) -> Field {
     match effect {
         Effect::Lock { waits: true, .. } | Effect::UnlockAll | Effect::Sleep | Effect::Notify => void_field(),
-        Effect::SetConfig | Effect::ReadSetting => nullable(DataType::Utf8View),
+        Effect::SetConfig | Effect::ReadSetting | Effect::ExportSnapshot => nullable(DataType::Utf8View),
         Effect::Sequence(_) => nullable(DataType::Int64),
         _ => nullable(DataType::Boolean),
     }
@@ -66,7 +66,9 @@ impl ScalarUDFImpl for ServerFunction {
         let wanted = match (self.effect, types.len()) {
             (Some(Effect::Lock { .. } | Effect::Unlock { .. }), 1) => vec![Int64],
             (Some(Effect::Lock { .. } | Effect::Unlock { .. }), 2) => vec![Int32, Int32],
-            (Some(Effect::UnlockAll | Effect::Sequence(SequenceFunction::Last)), 0) => Vec::new(),
+            (Some(Effect::UnlockAll | Effect::ExportSnapshot | Effect::Sequence(SequenceFunction::Last)), 0) => {
+                Vec::new()
+            }
             (Some(Effect::Cancel | Effect::Terminate) | None, 1) => vec![Int32],
             (Some(Effect::Terminate), 2) => vec![Int32, Int64],
             (Some(Effect::Sleep), 1) => vec![Float64],

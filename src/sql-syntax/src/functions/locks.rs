@@ -12,5 +12,6 @@ pg_blocking_pids | pid | array | the sessions for whose locks this one waits; 0 
 pg_cancel_backend | pid | BOOLEAN | cancels the session's statement; false if there is no such session
 pg_terminate_backend | pid [, milliseconds] | BOOLEAN | ends the session, and waits for that for up to the given time
 pg_notify | channel, payload | void | sends a [notification](notifications.md) when the transaction commits; a NULL payload is empty
+pg_export_snapshot | | TEXT | a name with which other transactions can [share the snapshot](transactions.md#exported-snapshots)
 pg_sleep | seconds | void | waits
 ";

@@ -19,6 +19,8 @@ pub(super) struct SharedCall {
     pub weak_locks: Option<Arc<WeakLocks>>,
     /// The first schema change of a PostgreSQL client's statement. Its later ones complete or undo that one.
     pub first_change: OnceLock<Arc<CancellableChange>>,
+    /// Whether its next changes must keep their table locks from start to end.
+    pub has_change_deadlocked: AtomicBool,
     pub migration: MigrationProgress,
     /// Whether it has tried to advance or to set a sequence.
     pub changes_sequence: AtomicBool,

@@ -11,11 +11,11 @@ use crate::query::databases::Requester;
 use crate::query::placement;
 use crate::query::schema;
 use crate::query::temporary;
-use crate::router::coordinator::table_locks::implicit_locks;
+use crate::router::coordinator::table_locks::{ChangeLocks, LockedChange, implicit_locks, may_need_locks};
 use crate::router::sequences;
 use async_trait::async_trait;
 use catalog::CasGuard;
-use catalog::transactions::DraftChange;
+use catalog::transactions::{DraftChange, busy_error};
 use model::database::{self, DatabaseChange};
 use model::{AccessChange, Code, Error, RequiredRights, Result, SchemaChange, sqlstate};
 use postgres::session::{Notice, Severity};
@@ -68,8 +68,17 @@ impl ClusterAdapter {
             && !self.call.migration.has_changed_catalog.load(Ordering::Relaxed);
         let first = is_first.then(|| Arc::clone(self.call.first_change.get_or_init(Arc::default)));
         loop {
-            match self.try_change_online(change.clone(), first.clone(), deadline).await {
-                Err(error) if error.code == Code::LockNotAvailable => {
+            let mut locks = self.lock_for_change(&change, deadline).await?;
+            locks
+                .iter_mut()
+                .filter(|_| self.call.has_change_deadlocked.load(Ordering::Relaxed))
+                .for_each(ChangeLocks::keep_until_commit);
+            match self.try_change_online(change.clone(), first.clone(), locks, deadline).await {
+                // A transaction that the commit waited for has a schema change of its own. This one was undone for it.
+                Err(error) if error.code == Code::Deadlock => {
+                    self.call.has_change_deadlocked.store(true, Ordering::Relaxed)
+                }
+                Err(error) if error.code == Code::LockNotAvailable && error.message == busy_error().message => {
                     let (change, state) = (change.clone(), Arc::clone(&schema.state));
                     self.on_own_fiber(move |it| it.await_blockers(&change, by, &state, Deadline::at(deadline))).await?;
                 }
@@ -78,19 +87,44 @@ impl ClusterAdapter {
         }
     }
 
+    /// Waits for the transactions that a change would fail, if the session's setting asks for that.
+    async fn lock_for_change(&self, change: &SchemaChange, deadline: Instant) -> Result<Option<ChangeLocks>> {
+        let (by, schema) = (self.role(), self.admission.schema());
+        let client = self.client_session.clone().filter(|it| !it.variables().current().commits_before_schema_change);
+        let Some(client) = client.filter(|_| schema.supports_table_locks() && may_need_locks(change)) else {
+            return Ok(None);
+        };
+        let (change, state) = (change.clone(), Arc::clone(&schema.state));
+        self.on_own_fiber(move |it| it.lock_for_change(&client, &change, by, &state, Deadline::at(deadline))).await
+    }
+
     async fn try_change_online(
         &self,
         change: SchemaChange,
         first: Option<Arc<CancellableChange>>,
+        locks: Option<ChangeLocks>,
         deadline: Instant,
     ) -> Result<()> {
         let by = self.role();
         let ends_leases = change.parts().iter().any(|it| matches!(it, SchemaChange::Sequence(it) if it.ends_leases()));
         let (client, routine_call) = (self.client_session.clone(), self.call.key().filter(|_| self.is_for_body));
+        let key = self.call.key();
         let change = move || {
-            let propose = || match first {
-                Some(first) => first.run(change, by, Deadline::at(deadline)),
-                None => schema_change::propose_and_wait(change, by, Deadline::at(deadline)),
+            let (statement, until) = (key.and_then(|key| key.failed_statement().ok()), Deadline::at(deadline));
+            let run = || match (&locks, &statement, first) {
+                (Some(locks), Some(statement), first) => {
+                    let locked = LockedChange { statement, locks };
+                    let result = first.unwrap_or_default().run(change, by, Some(&locked), until);
+                    locked.unlock();
+                    result
+                }
+                (Some(_), None, _) => Err(Error::new(Code::Cancelled, "the statement has ended")),
+                (None, _, Some(first)) => first.run(change, by, None, until),
+                (None, _, None) => schema_change::propose_and_wait(change, by, until),
+            };
+            let propose = || match &statement {
+                Some(statement) => statement.behind_pending_change(run),
+                None => run(),
             };
             let (has_changed_temporary, result) = temporary::track(client.as_deref(), propose);
             // A routine goes on in its transaction, and a restart of its call would meet the change.
@@ -153,7 +187,7 @@ impl CatalogWriter for ClusterAdapter {
         self.on_own_fiber(move |_| requester.prepare(&checked, force, Deadline::at(deadline))).await?;
         let first = Arc::clone(self.call.first_change.get_or_init(Arc::default));
         self.propose(move || {
-            first.run(SchemaChange::Database(change), requester.role, Deadline::at(deadline))?;
+            first.run(SchemaChange::Database(change), requester.role, None, Deadline::at(deadline))?;
             schema_change::await_definitions(node::get()?, Deadline::at(deadline))
         })
         .await

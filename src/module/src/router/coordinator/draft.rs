@@ -21,7 +21,7 @@ fn outdated_error() -> Error {
 }
 
 /// Whether the relations that a change names are the same in two states. It was compiled for their columns.
-fn has_same_tables(change: &SchemaChange, a: &State, b: &State) -> bool {
+pub(super) fn has_same_tables(change: &SchemaChange, a: &State, b: &State) -> bool {
     let versions = |it: &State, name: &str| {
         (it.schema.tables.get(name).map(|it| it.version), it.schema.views.get(name).map(|it| it.version))
     };
@@ -96,9 +96,7 @@ impl StatementScope {
         loop {
             let state = node.state().in_database(request.database);
             if state.schema.pending.is_some() {
-                node.wait_for(deadline, "another schema change to end", |it| {
-                    it.schema.pending.is_none().then_some(())
-                })?;
+                self.await_pending_change(deadline)?;
                 continue;
             }
             let now = state.view(id);

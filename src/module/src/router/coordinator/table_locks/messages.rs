@@ -1,6 +1,7 @@
 //! Asks all instances for the weak table locks and the waits that they keep in memory.
 
 use super::super::registry;
+use super::change_plan::Locks;
 use super::waits::{self, TableWait};
 use crate::access::latest;
 use crate::host::{Call, Deadline, Event};
@@ -31,16 +32,26 @@ tx_local! {
 
 #[derive(Serialize, Deserialize)]
 enum Request {
-    /// Lists the holders that conflict with a lock, which the log has at `index`. Waits up to `wait_ms` for their end.
+    /// Lists the holders that conflict with locks, which the log has at `index`. Waits up to `wait_ms` for their end.
     Holders {
         index: u64,
         requester: TransactionId,
-        lock: (LockTarget, TableLockMode),
+        locks: Locks,
+        includes_rows: bool,
         wait_ms: u64,
     },
     List {
         includes_locks: bool,
     },
+}
+
+/// A transaction that is in the way of a request.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Holder {
+    pub id: TransactionId,
+    pub owner: Owner,
+    /// The requested lock.
+    pub lock: (LockTarget, TableLockMode),
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -60,21 +71,23 @@ fn instances() -> Result<Vec<InstanceName>> {
     Ok(asked.map(|instance| instance.name.clone()).collect())
 }
 
-/// Returns the other transactions whose weak locks or uncommitted rows conflict with a lock in the catalog.
+/// Returns the other transactions whose weak locks, and optionally uncommitted rows, conflict with these locks.
 pub(super) fn holders(
     requester: TransactionId,
-    lock: (LockTarget, TableLockMode),
+    locks: Locks,
+    includes_rows: bool,
     until: Option<Deadline>,
-) -> Result<Vec<Owner>> {
+) -> Result<Vec<Holder>> {
+    let unknown = locks.first().map(|&lock| Holder { id: UNKNOWN_HOLDER, owner: UNKNOWN_HOLDER, lock });
     let (node, wait_ms) = (node::get()?, until.map_or(0, |until| (until.left_s() * 1e3).ceil() as u64));
-    let args = encode(&[Request::Holders { index: node.state().index, requester, lock, wait_ms }])?;
-    let mut holders: Vec<Owner> = Vec::new();
+    let args = encode(&[Request::Holders { index: node.state().index, requester, locks, includes_rows, wait_ms }])?;
+    let mut holders: Vec<Holder> = Vec::new();
     for (_, answer) in
         node.request_each(instances()?, TABLE_LOCKS_RPC, &args, Duration::from_millis(wait_ms + ANSWER_MS))?
     {
-        holders.extend(answer.and_then(|answer| decode(&answer)).unwrap_or_else(|_| vec![UNKNOWN_HOLDER]));
+        holders.extend(answer.and_then(|answer| decode(&answer)).unwrap_or_else(|_| Vec::from_iter(unknown)));
     }
-    if holders.contains(&UNKNOWN_HOLDER) {
+    if holders.iter().any(|holder| holder.id == UNKNOWN_HOLDER) {
         node.catalog.changed.wait(Deadline::after_ms(RETRY_MS));
     }
     Ok(holders)
@@ -98,9 +111,17 @@ pub fn list(includes_locks: bool) -> Result<Listing> {
 /// `picodata.peer.table_locks(request)`
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     match decode::<[Request; 1]>(call.args())? {
-        [Request::Holders { index, requester, lock: (target, mode), wait_ms }] => {
+        [Request::Holders { index, requester, locks, includes_rows, wait_ms }] => {
             schema_change::wait_applied(node::get()?, index, Deadline::after_ms(ANSWER_MS))?;
-            call.reply(&encode(&local_holders(requester, target, mode, Deadline::after_ms(wait_ms))?)?)
+            let (mut holders, until) = (Vec::new(), Deadline::after_ms(wait_ms));
+            for lock @ (target, mode) in locks {
+                holders.extend(weak_holders(requester, target, mode, until)?);
+                if let (LockTarget::Table(table), true) = (target, includes_rows) {
+                    let writers = storage::transactions::definitions::await_writers(table, requester, until)?;
+                    holders.extend(writers.into_iter().map(|id| Holder { id, owner: id, lock }));
+                }
+            }
+            call.reply(&encode(&holders)?)
         }
         [Request::List { includes_locks }] => {
             let mut listing = Listing { weak_locks: Vec::new(), waits: waits::list() };
@@ -113,12 +134,12 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     }
 }
 
-fn local_holders(
+fn weak_holders(
     requester: TransactionId,
     target: LockTarget,
     mode: TableLockMode,
     until: Deadline,
-) -> Result<Vec<Owner>> {
+) -> Result<Vec<Holder>> {
     let released = match RELEASED.get() {
         Some(released) => released,
         None => Box::leak(Box::new(Event::new()?)),
@@ -129,9 +150,5 @@ fn local_holders(
         holders.retain(|it| it.current_id() != requester && it.weak_locks.conflicts_with(target, mode));
         holders.is_empty().then_some(())
     });
-    let mut owners: Vec<Owner> = holders.iter().map(|holder| holder.owner()).collect();
-    if let LockTarget::Table(table) = target {
-        owners.extend(storage::transactions::definitions::await_writers(table, requester, until)?);
-    }
-    Ok(owners)
+    Ok(holders.iter().map(|it| Holder { id: it.current_id(), owner: it.owner(), lock: (target, mode) }).collect())
 }

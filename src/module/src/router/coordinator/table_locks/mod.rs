@@ -4,11 +4,15 @@
 //! schema changes put theirs into the catalog. Each instance then holds back the statements that conflict, and the
 //! requester asks all instances for earlier holders (`messages`). If there are any, it gives the grant back and waits.
 
+mod change_plan;
 mod messages;
+mod online;
 mod waits;
 mod weak;
 
+pub use change_plan::may_need_locks;
 pub use messages::{Listing, TABLE_LOCKS_RPC, list, serve};
+pub use online::{ChangeLocks, LockedChange};
 pub use waits::set_wait_graph;
 pub use weak::{WeakLocks, implicit_locks};
 
@@ -94,9 +98,10 @@ impl StatementScope {
             } else if is_blocked {
                 waiting.await_locks(&state, &blockers)?;
             } else if mode.blocks_writes() {
-                holders = messages::holders(id, (target, mode), (!is_granted).then(|| waiting.end_of_round()))?;
+                holders =
+                    messages::holders(id, vec![(target, mode)], true, (!is_granted).then(|| waiting.end_of_round()))?;
                 if !holders.is_empty() {
-                    waiting.check(holders.clone(), false)?;
+                    waiting.check_holders(&holders)?;
                 } else if is_granted {
                     return self.check();
                 }
@@ -118,7 +123,8 @@ impl StatementScope {
     ) -> Vec<Lock> {
         let (id, all) = (self.transaction.current_id(), &state.transactions);
         let waits_for_this = |other: &Lock| {
-            self.transaction.weak_locks.conflicts_with(target, other.mode)
+            let mut requests = all.locks.iter().filter(|lock| lock.holder == other.holder && !lock.is_granted);
+            requests.any(|lock| self.transaction.weak_locks.conflicts_with(lock.target, lock.mode))
                 || all.conflicts(None, target, other.mode).any(|lock| lock.holder == id && lock.is_granted)
         };
         let is_ahead = |other: &Lock| other.index <= since && !waiting.may_pass_queue() && !waits_for_this(other);

@@ -1,11 +1,12 @@
 //! The statements that wait for table locks, their timeouts, and the deadlocks that they are part of.
 //!
 //! No master or leader sees these waits, so the victim of such a deadlock is always one of them: the latest. But a
-//! statement that waits only for its turn passes the queue instead, and then nothing fails.
+//! statement that waits only for its turn passes the queue instead, and then nothing fails. Otherwise a
+//! schema change outside a transaction is chosen first.
 
 use super::super::StatementScope;
-use super::messages::{self, UNKNOWN_HOLDER};
-use crate::host::{Deadline, clock, fiber};
+use super::messages::{self, Holder, UNKNOWN_HOLDER};
+use crate::host::{Deadline, clock, fiber, guard};
 use crate::node;
 use crate::storage::transactions::deadlocks::deadlock_error;
 use catalog::State;
@@ -22,6 +23,8 @@ use transactions::deadlock::{self, Wait};
 const ROUND_MS: u64 = 250;
 /// Makes a wait that only a queue causes the latest of its cycle.
 const QUEUED_OFFSET_US: i64 = i64::MAX / 2;
+/// Makes the wait of a schema change later than all but those.
+const CHANGE_OFFSET_US: i64 = i64::MAX / 4;
 
 /// Adds the cluster's waits for rows and advisory locks to those for tables.
 pub type WaitGraph = fn(Vec<Wait>) -> Result<Vec<Wait>>;
@@ -43,6 +46,8 @@ tx_local! {
     /// The numbers begin above those of the waits for rows.
     static LAST: Cell<u64> = const { Cell::new(1 << 62) };
     static WAITS: RefCell<BTreeMap<u64, TableWait>> = const { RefCell::new(BTreeMap::new()) };
+    /// The sessions that cannot go on while another one has a pending schema change.
+    static BEHIND_CHANGE: RefCell<BTreeMap<u64, Owner>> = const { RefCell::new(BTreeMap::new()) };
     static VERDICTS: RefCell<BTreeMap<u64, Verdict>> = const { RefCell::new(BTreeMap::new()) };
     static NEXT_DETECTION: Cell<Option<Deadline>> = const { Cell::new(None) };
     static GRAPH: Cell<WaitGraph> = const { Cell::new(Ok) };
@@ -53,13 +58,40 @@ pub fn set_wait_graph(graph: WaitGraph) {
 }
 
 pub(super) fn list() -> Vec<TableWait> {
-    WAITS.with_borrow(|waits| waits.values().cloned().collect())
+    let mut waits: Vec<_> = WAITS.with_borrow(|waits| waits.values().cloned().collect());
+    if let Ok(node) = node::get()
+        && let Some(holder) = owner_of_commit(&node.state())
+    {
+        for (number, waiter) in BEHIND_CHANGE.with_borrow(Clone::clone).into_iter().filter(|(_, it)| *it != holder) {
+            let wait =
+                Wait { waiter, started_us: i64::MIN, instance: node.me.name.clone(), number, blockers: vec![holder] };
+            waits.push(TableWait { wait, lock: None });
+        }
+    }
+    waits
+}
+
+/// The session that must get locks before the pending schema change can end.
+fn owner_of_commit(state: &State) -> Option<Owner> {
+    state.holder_of_commit().map(|id| super::owner_of(state, id))
+}
+
+impl StatementScope {
+    /// Runs work that waits for any pending schema change, and shows that to the search for deadlocks.
+    pub fn behind_pending_change<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        LAST.set(LAST.get() + 1);
+        let number = LAST.get();
+        BEHIND_CHANGE.with_borrow_mut(|all| all.insert(number, self.transaction.owner()));
+        let result = guard::catch_panic(work);
+        BEHIND_CHANGE.with_borrow_mut(|all| all.remove(&number));
+        result
+    }
 }
 
 /// One wait of a statement. It is listed from its first `check` until it is dropped.
 pub struct Waiting<'s> {
     statement: &'s StatementScope,
-    lock: Option<(LockTarget, TableLockMode)>,
+    lock: Cell<Option<(LockTarget, TableLockMode)>>,
     number: u64,
     started_us: i64,
     detects_from: Deadline,
@@ -70,8 +102,7 @@ pub struct Waiting<'s> {
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        WAITS.with_borrow_mut(|waits| waits.remove(&self.number));
-        VERDICTS.with_borrow_mut(|verdicts| verdicts.remove(&self.number));
+        self.unlist();
     }
 }
 
@@ -85,7 +116,25 @@ impl<'s> Waiting<'s> {
         LAST.set(LAST.get() + 1);
         let until = waits.then(|| statement.transaction.lock_timeout.get().map_or(Deadline::NEVER, Deadline::after));
         let (started_us, detects_from) = (clock::wall_us(), Deadline::after_ms(ROUND_MS));
-        Self { statement, lock, number: LAST.get(), started_us, detects_from, until, deadline }
+        Self { statement, lock: Cell::new(lock), number: LAST.get(), started_us, detects_from, until, deadline }
+    }
+
+    /// The wait of a schema change outside a transaction. A deadlock does not fail its call, so it can try again.
+    pub(super) fn of_change(statement: &'s StatementScope, deadline: Deadline) -> Self {
+        let mut waiting = Self::new(statement, None, true, deadline);
+        waiting.started_us += CHANGE_OFFSET_US;
+        waiting
+    }
+
+    /// Hides the wait until its next `check`.
+    pub(super) fn unlist(&self) {
+        WAITS.with_borrow_mut(|waits| waits.remove(&self.number));
+        VERDICTS.with_borrow_mut(|verdicts| verdicts.remove(&self.number));
+    }
+
+    pub(super) fn check_holders(&self, holders: &[Holder]) -> Result<()> {
+        self.lock.set(holders.first().map(|holder| holder.lock));
+        self.check(holders.iter().map(|holder| holder.owner).collect(), false)
     }
 
     fn verdict(&self) -> Option<Verdict> {
@@ -101,6 +150,9 @@ impl<'s> Waiting<'s> {
     }
 
     pub(super) fn await_locks(&self, state: &State, locks: &[Lock]) -> Result<()> {
+        if locks.is_empty() {
+            return self.await_catalog(state, Vec::from_iter(owner_of_commit(state)), false);
+        }
         let blockers = locks.iter().map(|lock| super::owner_of(state, lock.holder)).collect();
         self.await_catalog(state, blockers, locks.iter().all(|lock| !lock.is_granted))
     }
@@ -115,7 +167,7 @@ impl<'s> Waiting<'s> {
     /// Records the blockers, and checks that the wait may go on. `is_queued` says that they only wait themselves.
     ///
     /// Errors: `LockNotAvailable`, `Timeout`, `Deadlock`; those of the statement.
-    pub(super) fn check(&self, blockers: Vec<Owner>, is_queued: bool) -> Result<()> {
+    fn check(&self, blockers: Vec<Owner>, is_queued: bool) -> Result<()> {
         let (node, statement) = (node::get()?, self.statement);
         statement.check()?;
         let failure = match self.until {
@@ -133,16 +185,20 @@ impl<'s> Waiting<'s> {
         let started_us = self.started_us + if is_queued { QUEUED_OFFSET_US } else { 0 };
         let (waiter, instance, number) = (statement.transaction.owner(), node.me.name.clone(), self.number);
         let wait = Wait { waiter, started_us, instance, number, blockers };
-        WAITS.with_borrow_mut(|waits| waits.insert(number, TableWait { wait, lock: self.lock }));
+        WAITS.with_borrow_mut(|waits| waits.insert(number, TableWait { wait, lock: self.lock.get() }));
         if self.detects_from.has_passed() && NEXT_DETECTION.get().is_none_or(|next| next.has_passed()) {
             NEXT_DETECTION.set(Some(Deadline::after_ms(ROUND_MS)));
             detect_deadlocks()?;
         }
-        if self.verdict() == Some(Verdict::Fail) { Err(statement.fail(deadlock_error())) } else { Ok(()) }
+        match self.verdict() {
+            Some(Verdict::Fail) if self.started_us > CHANGE_OFFSET_US => Err(deadlock_error()),
+            Some(Verdict::Fail) => Err(statement.fail(deadlock_error())),
+            _ => Ok(()),
+        }
     }
 
     fn describe_target(&self, state: &State) -> String {
-        let name = self.lock.and_then(|(target, _)| match target {
+        let name = self.lock.get().and_then(|(target, _)| match target {
             LockTarget::Table(id) => state.table_by_id(id).map(|table| table.name.as_str()),
             LockTarget::Sequence(id) => state.sequences_with(id).and_then(|(_, all)| all.name_of(id)),
         });

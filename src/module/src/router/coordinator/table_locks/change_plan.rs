@@ -1,0 +1,109 @@
+//! Finds the locks without which a schema change outside a transaction would fail open transactions.
+//!
+//! It applies the masters' own rules to the definitions that the change leads to. A change that passes them needs none.
+
+use catalog::State;
+use catalog::schema::Schema;
+use catalog::transactions::ChangeStages;
+use crud::Layout;
+use model::table_lock::{LockTarget, TableLockMode};
+use model::temporary::is_temporary;
+use model::{RoleId, SchemaChange, Table, TableId, TableState};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use transactions::held_tables::HeldTable;
+
+pub(super) type Locks = Vec<(LockTarget, TableLockMode)>;
+
+/// When a change needs its locks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Span {
+    #[default]
+    Start,
+    StartAndCommit,
+    /// Transactions cannot write its tables while it is pending.
+    Whole,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ChangePlan {
+    pub locks: Locks,
+    pub span: Span,
+    /// Whether masters have to read rows, which may take long.
+    pub reads_rows: bool,
+}
+
+/// Whether a change may alter a table that other sessions can have used.
+pub fn may_need_locks(change: &SchemaChange) -> bool {
+    use SchemaChange::{Comment, CreateRoutine, CreateSequence, CreateTable, CreateView};
+    !change.parts().iter().all(|part| {
+        matches!(
+            part,
+            CreateTable { .. } | CreateView { .. } | CreateRoutine { .. } | CreateSequence { .. } | Comment { .. }
+        ) || is_temporary(part.object_name())
+    })
+}
+
+impl ChangePlan {
+    /// An invalid change needs no locks: the catalog refuses it with its own error.
+    pub fn new(state: &State, by: RoleId, change: &SchemaChange) -> Self {
+        let Ok(ChangeStages { pending, committed }) = state.stages_of(by, change) else { return Self::default() };
+        let (mut modes, at_commit) = (modes_between(&state.schema, &pending), modes_between(&pending, &committed));
+        let (work, mut span) =
+            (pending.pending_table_work(), if at_commit.is_empty() { Span::Start } else { Span::StartAndCommit });
+        // A transaction cannot be prepared beside the build of a unique index.
+        let closed = work.iter().filter(|work| work.adds_unique || work.table.location.is_frozen);
+        let closed: Vec<_> = closed.map(|work| (work.table.id, TableLockMode::ShareRowExclusive)).collect();
+        if !closed.is_empty() || pending.tables.values().any(|table| table.state == TableState::Dropping) {
+            span = Span::Whole;
+        }
+        let reads_rows = !closed.is_empty();
+        for (table, mode) in at_commit.into_iter().chain(closed).chain(modes_between(&state.schema, &committed)) {
+            modes.entry(table).and_modify(|known| *known = mode.max(*known)).or_insert(mode);
+        }
+        Self {
+            locks: modes.into_iter().map(|(table, mode)| (LockTarget::Table(table), mode)).collect(),
+            span,
+            reads_rows,
+        }
+    }
+
+    /// The locks to take. Those that last through long work admit queries.
+    pub fn locks_to_take(&self) -> Locks {
+        let mode_max = if self.reads_rows { TableLockMode::Exclusive } else { TableLockMode::AccessExclusive };
+        self.locks.iter().map(|(target, mode)| (*target, mode_max.min(*mode))).collect()
+    }
+}
+
+/// The modes that exclude the transactions which could not go on from one schema to the other.
+fn modes_between(before: &Schema, after: &Schema) -> BTreeMap<TableId, TableLockMode> {
+    let later: BTreeMap<_, _> = after.tables.values().map(|table| (table.id, table)).collect();
+    let modes = before.tables.values().filter(|old| old.state == TableState::Operable).filter_map(|old| {
+        let mode = match later.get(&old.id).filter(|_| before.truncated.get(&old.id) == after.truncated.get(&old.id)) {
+            Some(new) if new.version == old.version => return None,
+            Some(new) => mode_between(&old.arc(), &new.arc())?,
+            None => TableLockMode::AccessExclusive,
+        };
+        Some((old.id, mode))
+    });
+    modes.collect()
+}
+
+fn mode_between(old: &Arc<Table>, new: &Arc<Table>) -> Option<TableLockMode> {
+    // A cursor may be reading an index. One that has failed its validation must go at once, though.
+    let mut valid = old.built_indexes().filter(|index| old.global_unique(index).is_none_or(|unique| unique.is_valid));
+    let loses_index = valid.any(|index| new.indexes.iter().all(|kept| kept.id != index.id))
+        && !old.constraints.may_have_rows_without_parents();
+    if loses_index
+        || new.name != old.name
+        || (HeldTable { table: Arc::clone(old), truncation: 0 }).check(Some(new), 0).is_err()
+    {
+        return Some(TableLockMode::AccessExclusive);
+    }
+    // Rows may have been written before `old`, with fewer columns. Masters refuse those after a new `version_min`.
+    let refuses_older = new.rewrites.version_min != old.rewrites.version_min && old.rewrites.derived.is_empty();
+    // Deferred checks may still need a foreign key.
+    let loses_key = old.constraints.foreign_keys.iter().any(|key| key.is_valid && new.foreign_key(&key.name).is_none());
+    let accepts_rows = Layout::new(Arc::clone(new)).accepts_tuples_of(&Layout::new(Arc::clone(old)));
+    (refuses_older || loses_key || !accepts_rows).then_some(TableLockMode::ShareRowExclusive)
+}

@@ -126,6 +126,11 @@ impl ReadView {
         });
     }
 
+    /// The tables whose changes it records.
+    pub fn tables(&self) -> Vec<TableId> {
+        self.tables.keys().copied().collect()
+    }
+
     /// Whether rows of the table have changed since the read view began.
     pub fn has_changes(&self, table: TableId) -> bool {
         self.check(table).is_err() || self.tables.get(&table).is_some_and(|rows| !rows.old_versions.borrow().is_empty())

@@ -350,6 +350,11 @@ impl InteractiveTransaction {
             Control::RollbackTo(name) => {
                 self.call(session, deadline, |statement| self.rollback_to(statement, &name, deadline))
             }
+            Control::SetSnapshot(name) => self.call(session, deadline, |statement| {
+                self.check_not_aborted()?;
+                let has_savepoints = !self.savepoints.borrow().is_empty();
+                statement.import_snapshot(&name, has_savepoints, session, deadline)
+            }),
             control => self.call(session, deadline, |statement| {
                 self.check_not_aborted().and_then(|()| statement.check())?;
                 self.change_state(statement, control, deadline)

@@ -43,6 +43,7 @@ pub mod exec;
 mod expand;
 pub mod locking;
 pub mod names;
+pub mod open_cursors;
 pub mod params;
 pub mod parse;
 pub mod point;

@@ -218,6 +218,12 @@ pub enum Request {
         buckets: BucketRange,
         index: u64,
     },
+    /// Gives a transaction the snapshot of its context, which `exporter` has pinned here. None is for the importer's own
+    /// instance if that lacks the snapshot. Since format 18.
+    ShareSnapshot {
+        context: Context,
+        exporter: Option<TransactionId>,
+    },
 }
 
 /// The result of a part of a statement.

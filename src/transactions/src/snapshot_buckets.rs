@@ -7,7 +7,7 @@ use model::Timestamp;
 use sharding::BucketRange;
 use std::rc::Rc;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct SnapshotBuckets {
     /// The buckets that the master owned when the snapshot was pinned, as sorted ranges that are not adjacent.
     pinned: Rc<[BucketRange]>,
@@ -16,7 +16,7 @@ pub struct SnapshotBuckets {
     departures: Vec<Departure>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Departure {
     buckets: BucketRange,
     /// The last Raft entry at which they are known to have been here.

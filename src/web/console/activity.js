@@ -1,4 +1,4 @@
-// The view Activity: running statements, transactions, lock waits, sessions, and the slowest statements.
+// The view Activity: running statements, transactions, lock waits, schema changes, sessions, and slow statements.
 
 import {get, post, select} from './api.js';
 import {h, render} from './dom.js';
@@ -15,6 +15,7 @@ const TRANSACTIONS = `SELECT * FROM _pico_transaction ORDER BY started_at LIMIT 
 const WAITS = `SELECT l.*, t.client, t.statement, t.statement_started_at
   FROM _pico_lock l LEFT JOIN _pico_transaction t ON t.id = l.transaction_id
   WHERE NOT l.granted ORDER BY l.transaction_id LIMIT ${ROWS_MAX}`;
+const SCHEMA_CHANGE = 'SELECT * FROM _pico_schema_change ORDER BY instance';
 const SESSIONS = `SELECT pid, usename, application_name, client_addr, client_port, xact_start, state_change, state,
   wait_event_type, query FROM pg_catalog.pg_stat_activity WHERE state <> 'idle' ORDER BY xact_start LIMIT ${ROWS_MAX}`;
 // Without the filter, the console's own queries would fill the list of an idle cluster.
@@ -69,6 +70,18 @@ function lockWaits(rows) {
   ], {key: it => `${it.transaction_id} ${it.instance} ${it.key}`, none: 'No transaction is waiting for a lock.'});
 }
 
+function schemaChange(rows) {
+  const number = field => it => it[field] != null && count(it[field]);
+  return table(rows, [
+    ['Object', it => it.object_name],
+    ['Master', it => it.instance],
+    ['Began', it => it.started_at != null && relative(it.started_at)],
+    ['Phase', it => it.phase, 'wide'],
+    ['Rows done', number('rows_done'), 'number'],
+    ['Rows in all', number('rows_total'), 'number'],
+  ], {key: it => it.instance, none: 'No schema change is running.'});
+}
+
 function sessions(rows) {
   const state = it => it.wait_event_type === 'Lock' ? badge('waiting for a lock', 'warn')
     : badge(it.state, STATE_TONES[it.state]);
@@ -113,6 +126,7 @@ export function show(root, {status, signal}) {
   const queries = new Feed(() => get('queries'), 2000);
   const open = new Feed(() => select(TRANSACTIONS), 3000);
   const waits = new Feed(() => select(WAITS), 3000);
+  const change = new Feed(() => select(SCHEMA_CHANGE), 3000);
   const busy = new Feed(() => select(SESSIONS), 3000);
   const slow = new Feed(() => select(statementsBy(ORDERS[order])), 10000);
   const cancel = async (id, ...question) => {
@@ -127,7 +141,8 @@ export function show(root, {status, signal}) {
     panel('Running statements', null, loaded(queries, value => running(value, status.value?.name, cancel))),
     partial('Transactions', open, rows => transactions(rows, waits.value ?? [], cancel)),
     partial('Lock waits', waits, lockWaits),
+    panel('Schema change', null, loaded(change, schemaChange)),
     partial('Busy sessions', busy, sessions),
     panel('Slowest statements', segments('Order', Object.keys(ORDERS), order, reorder), loaded(slow, statements)));
-  watchAll(signal, [queries, open, waits, busy, slow], draw);
+  watchAll(signal, [queries, open, waits, change, busy, slow], draw);
 }

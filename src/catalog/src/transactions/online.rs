@@ -20,6 +20,7 @@ pub(super) struct HeldChange {
 pub struct ChangeStages {
     pub pending: Shared<Schema>,
     pub committed: Shared<Schema>,
+pub work: Vec<crate::PendingTableWork>,
 }
 
 impl State {
@@ -27,11 +28,11 @@ impl State {
     pub fn stages_of(&self, by: RoleId, change: &SchemaChange) -> Result<ChangeStages> {
         let mut state = self.clone();
         state.schema_prepare(self.index + 1, by, change, 0, self.version + 1)?;
-        let pending = state.schema.clone();
+        let (pending, work) = (state.schema.clone(), state.pending_table_work().into_owned());
         if let Some(change) = &pending.pending {
             state.schema_commit(change.id, self.version + 2)?;
         }
-        Ok(ChangeStages { pending, committed: state.schema })
+        Ok(ChangeStages { pending, committed: state.schema, work })
     }
 
     fn held_change(&self) -> Option<(TransactionId, HeldChange)> {

@@ -25,6 +25,10 @@ fn find(id: TransactionId) -> Option<Rc<InteractiveTransaction>> {
     OPEN.with_borrow(|open| open.get(&id).cloned())
 }
 
+pub fn has_savepoints(id: TransactionId) -> bool {
+    find(id).is_some_and(|it| !it.savepoints.borrow().is_empty())
+}
+
 /// Aborts a transaction for an error that has occurred between its calls.
 pub fn abort(id: TransactionId) {
     if let Some(interactive) = find(id).filter(|it| it.aborted_by.get().is_none()) {

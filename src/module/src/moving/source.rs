@@ -246,11 +246,13 @@ pub fn on_catalog_change(node: &'static Node, state: &State, me: &Tenure, replic
 fn delete_copy(node: &'static Node, outgoing: &OutgoingMove, me: &Tenure) {
     let record = &outgoing.record;
     let timeout_ms = node.state().settings.integer_as_usize(Setting::MoveTimeoutS) as u64 * 1_000;
-    // Schema changes and relocations wait for this deletion, and they do not wait for transactions.
+    // Relocations wait for this deletion, as schema changes do before format 18. The step of a draft does not check
+    // these rows, so its own snapshot must not read them.
     snapshots::await_readers_of(record.buckets, Deadline::after_ms(timeout_ms), || {
         let state = node.state();
         let is_relocating = state.placement.relocation.as_ref().is_some_and(|it| it.involves(&record.tier));
-        is_relocating || state.schema_change_blocks_moves()
+        let passes_over = state.format >= catalog::op::FORMAT_WITH_DRAFTS && state.schema.pending_step().is_none();
+        is_relocating || !passes_over && state.schema_change_blocks_moves()
     });
     let work = || -> Result<()> {
         outgoing.storage.await_bucket_scans(record.buckets, Deadline::NEVER)?;

@@ -389,6 +389,9 @@ impl Schema for CatalogSchema {
         if table.is_some() && name == system::STATEMENTS.name {
             return Box::pin(super::statistics::rows(Arc::clone(&self.state), of));
         }
+        if name == system::SCHEMA_CHANGE.name {
+            return Box::pin(bridge::on_tx_fiber(crate::schema::progress::rows));
+        }
         if name == system::LOCKS.name {
             return Box::pin(bridge::on_tx_fiber(move || super::transaction_tables::lock_rows(of, is_admin)));
         }

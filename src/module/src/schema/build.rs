@@ -1,6 +1,7 @@
 //! Prepares a pending schema change for commit: checks rows and builds spaces and indexes. A master does the work; a
 //! replica waits for it to arrive by replication.
 
+use super::progress::{self, Phase};
 use super::{provisional_indexes, reconciler, resharding, rows};
 use crate::host::{Deadline, failpoint, space};
 use crate::local::memory::{self, IndexReservation};
@@ -45,6 +46,7 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
         if node.status.schema.borrow().as_ref() == Some(&(pending.id, None)) {
             return Ok(());
         }
+        progress::begin_change(pending.id);
         // A transaction that was prepared before the change must be applied before rows are checked or indexed.
         reconciler::await_operations(node)?;
         all.iter().try_for_each(|work| build_table(node, pending, work)).map_err(final_if_out_of_memory)?;
@@ -89,7 +91,10 @@ fn build_table(node: &Node, pending: &PendingChange, work: &PendingTableWork) ->
         spaces::update_format(table)?;
     }
     failpoint::trigger("schema.rows_prepared");
-    let build_index = |index, row: &[u8]| provisional_indexes::build(pending.id, table, index, row);
+    let build_index = |index, row: &[u8]| {
+        progress::begin(Phase::Indexing, table.id);
+        provisional_indexes::build(pending.id, table, index, row)
+    };
     let built = rows::retry_without_moved_rows(node, pending.id, || spaces::create_or_update_with(table, build_index));
     watching::remove_unused_trigger(table.id);
     built

@@ -3,6 +3,7 @@
 pub mod build;
 pub mod global_rows;
 pub mod inspector;
+pub mod progress;
 pub mod provisional_indexes;
 pub mod reconciler;
 pub mod resharding;

@@ -89,8 +89,10 @@ pub(super) fn copy_rows(node: &Node, change: SchemaChangeId, work: &PendingTable
     let (mut cursor, mut has_more) = (BucketCursor::new(old.table.id, ALL_BUCKETS), true);
     let (mut outbox, mut copy) = (BTreeMap::<&ReplicasetName, Vec<u8>>::new(), Vec::new());
     let mut uncommitted = UncommittedRows::of(&state, old.table.id);
+    super::progress::begin(super::progress::Phase::Copying, old.table.id);
     while has_more {
         let mut add = |tuple: &[u8]| {
+            super::progress::count_row();
             // Restored data can have outdated rows of buckets that moved away.
             if !storage.guard.borrow().is_readable(bucket_of_stored(tuple)?) {
                 return Ok(());

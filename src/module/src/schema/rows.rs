@@ -2,15 +2,19 @@
 //!
 //! Writes continue between slices. They are already checked against the new definition, so a validated row stays valid.
 
+use super::progress::{self, Phase};
 use super::uncommitted::UncommittedRows;
 use crate::host::{Deadline, IteratorKind, Space, TimeSlice, Transaction, failpoint, fiber};
 use crate::local::memory;
 use crate::node::Node;
 use crate::router;
 use crate::storage::transactions::snapshots;
+use crate::storage::watching;
 use boot::memtx::Priority;
+use catalog::op::FORMAT_WITH_DRAFTS;
 use catalog::{ExistingRowsAction, PendingTableWork, SchemaChangeId, State};
 use crud::compare::field_of;
+use crud::row::bucket_of_stored;
 use crud::{Layout, RowWriter};
 use model::msgpack::Reader;
 use model::{Code, Error, Result};
@@ -57,6 +61,11 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
         fiber::sleep_zero();
         check_change_is_pending(node, change)?;
     }
+    let state = node.state();
+    let here = &state.topology.instance(&node.me.name)?.replicaset;
+    let has_moves = layout.is_sharded() && state.format >= FORMAT_WITH_DRAFTS && !state.placement.moves.is_empty();
+    let phase = if work.rows == ExistingRowsAction::Backfill { Phase::Rewriting } else { Phase::Checking };
+    progress::begin(phase, work.table.id);
     let mut rows = Space(work.table.id).iterate(0, IteratorKind::All, &[0x90])?;
     let (mut has_more, field_count) = (true, layout.table.first_column_field() + layout.width());
     while has_more {
@@ -68,6 +77,11 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
                 break;
             }
             bytes += row.len().max(SLICE_BYTES / SLICE_ROWS);
+            progress::count_row();
+            // The owner of a bucket has the present version of a row that a move has left here.
+            if has_moves && state.placement.owner(bucket_of_stored(&row)?) != Some(here) {
+                continue;
+            }
             if work.rows == ExistingRowsAction::Backfill && Reader::new(&row).array_len()? < field_count {
                 short.push(ShortRow::new(&layout, row)?);
             } else if !uncommitted.replaces(&row) {
@@ -82,10 +96,12 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
 }
 
 /// Waits until rows left over from bucket moves are deleted: they are not updated, and could fail validation
-/// needlessly.
+/// needlessly. From format 18 on all masters pass over them instead.
 pub fn await_moves(node: &Node) -> Result<()> {
-    let are_gone =
-        |state: &State| (!state.schema_change_blocks_moves() || state.placement.moves.is_empty()).then_some(());
+    let are_gone = |state: &State| {
+        (state.format >= FORMAT_WITH_DRAFTS || !state.schema_change_blocks_moves() || state.placement.moves.is_empty())
+            .then_some(())
+    };
     node.wait_for(Deadline::after_ms(LOG_TIMEOUT_MS), "moves to be cleaned up", are_gone)
 }
 
@@ -128,8 +144,11 @@ fn backfill(
     failpoint::trigger("schema.backfilling");
     loop {
         check_change_is_pending(node, change)?;
-        match if layout.is_sharded() { backfill_locally(layout, rows) } else { backfill_through_raft(node, work, rows) }
-        {
+        let written = match layout.is_sharded() {
+            true => watching::unseen_by_read_views(|| backfill_locally(layout, rows)),
+            false => backfill_through_raft(node, work, rows),
+        };
+        match written {
             Err(error) if error.code == Code::Conflict => {}
             result => return result,
         }

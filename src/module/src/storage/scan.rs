@@ -53,12 +53,16 @@ impl ScanCursor {
             return Err(Error::new(Code::NoMaster, "this master has lost contact with the Raft leader"));
         }
         if let Err(error) = self.storage.check_definition(&self.table) {
-            // After a relocation the scan can continue on its read view, but without the columnar copy. A scan of the
-            // task table must fail, because the current catalog decides which tasks are hidden.
+            // After a relocation or a compatible change the scan can continue on its read view, but without the
+            // columnar copy. A scan of the task table must fail, because the current catalog decides which tasks are
+            // hidden.
             let served = self.storage.served_tables();
             served
                 .get(self.table.id)
-                .filter(|now| now.table.is_unchanged_apart_from_tiers(self.table.version) && !now.table.is_internal())
+                .filter(|now| {
+                    now.table.is_unchanged_apart_from_tiers(self.table.version) || can_scan_as(&self.table, &now.table)
+                })
+                .filter(|now| !now.table.is_internal())
                 .ok_or(error)?;
             self.copy_position = None;
         }
@@ -87,7 +91,30 @@ impl ScanCursor {
     }
 }
 
+/// Whether a read view from the time of the definition `old` can still be scanned with that.
+fn can_scan_as(old: &Table, now: &Table) -> bool {
+    let is_kept =
+        |index: &model::Index| now.indexes.iter().any(|it| (it.id, &it.columns) == (index.id, &index.columns));
+    super::transactions::redefinition::has_same_rows(old, now) && old.indexes.iter().all(is_kept)
+}
+
 impl Storage {
+    /// The layout for a late scan of a query that began before a compatible change, and may have sent rows already.
+    fn earlier_layout(
+        &self,
+        table: &Arc<Table>,
+        view: &RefCell<ReadView>,
+        visibility: &Visibility,
+    ) -> Option<Arc<Layout>> {
+        self.served_tables()
+            .committed(table.id)
+            .filter(|now| !table.is_internal() && can_scan_as(table, &now.table))?;
+        let layout = Arc::new(Layout::new(Arc::clone(table)));
+        let is_in_snapshot = visibility.old_versions(&layout, &[]).ok()?.is_some();
+        (is_in_snapshot || view.borrow().old_versions(table.id).ok()??.borrow().layout().table.version == table.version)
+            .then_some(layout)
+    }
+
     /// Opens a scan on a read view. The rows of its buckets are kept until the scan is dropped, even if the buckets
     /// move.
     ///
@@ -100,7 +127,9 @@ impl Storage {
         as_replica: Option<PlacementVersions>,
     ) -> Result<ScanCursor> {
         let id = request.table.id;
-        let layout = self.check_definition(&request.table)?;
+        let current = self.check_definition(&request.table);
+        let is_current = current.is_ok();
+        let layout = current.or_else(|error| self.earlier_layout(&request.table, &view, visibility).ok_or(error))?;
         super::relocating::check_not_sealed(&layout)?;
         let mut buckets: Vec<BucketRange> =
             request.buckets.iter().map(|range| BucketRange::new(range.first, range.last)).collect();
@@ -129,7 +158,7 @@ impl Storage {
             layout: Arc::clone(&layout),
         };
         let scan = ReadViewScan::new(view, slices, yields)?.with_own_rows(own_rows);
-        let goes_by_copy = scan.is_full_scan() && counted.is_none() && !layout.table.is_relocating();
+        let goes_by_copy = is_current && scan.is_full_scan() && counted.is_none() && !layout.table.is_relocating();
         let place = if goes_by_copy { columns::begin_cached_scan(&layout, &buckets)? } else { None };
         Ok(ScanCursor {
             storage: self,

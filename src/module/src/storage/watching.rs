@@ -26,6 +26,8 @@ use tlua::ffi::lua_State;
 const MARK: &str = "settled";
 
 tx_local! {
+    /// The fiber that is within `unseen_by_read_views`.
+    static BACKFILLER: Cell<Option<usize>> = const { Cell::new(None) };
     /// For each table with the trigger, the number of its users.
     static TRIGGERS: RefCell<HashMap<TableId, usize>> = RefCell::default();
     /// For each table, the number of those users that want its changed rows.
@@ -212,6 +214,14 @@ pub fn watch_constrained_tables(tables: &TableSet, is_master: bool) {
     });
 }
 
+/// Runs writes that only append fields to tuples. Readers see the same rows afterwards, and so need no old versions.
+pub fn unseen_by_read_views(write: impl FnOnce() -> Result<()>) -> Result<()> {
+    BACKFILLER.set(Some(fiber::id()).filter(|_| !super::transactions::snapshots::has_backup_scan()));
+    let result = guard::catch_panic(write);
+    BACKFILLER.set(None);
+    result
+}
+
 /// Checks a row change, and passes it to the table's subscribers and snapshots.
 ///
 /// Errors: the reason why a write through Tarantool's own functions is refused.
@@ -246,6 +256,9 @@ fn report_change(table: TableId, tuples: impl FnOnce() -> (Option<Tuple>, Option
     let at = logical_clock::stamp_change(table);
     // Rows of buckets that are not served here belong to a move, and are in no read view.
     if layout.is_some_and(|it| it.is_sharded()) && !storage.guard.borrow().is_readable(bucket_of_stored(tuple)?) {
+        return Ok(Ok(()));
+    }
+    if BACKFILLER.get().is_some_and(|id| id == fiber::id()) {
         return Ok(Ok(()));
     }
     let change = Change { table, at, old, new };

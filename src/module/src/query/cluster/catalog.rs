@@ -20,6 +20,7 @@ use model::database::{self, DatabaseChange};
 use model::{AccessChange, Code, Error, RequiredRights, Result, SchemaChange, sqlstate};
 use postgres::session::{Notice, Severity};
 use sql::cluster::{CatalogWriter, PlacementStatement, Schema};
+use sql::front::open_cursors::{forbidden_statement, needs_of_cursors};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -46,9 +47,26 @@ impl ClusterAdapter {
 
     fn requester(&self) -> Requester {
         Requester { role: self.role(), database: self.admission.database, pid: self.pid }
+}
+
+    /// Errors: `InUse` if a cursor of the transaction reads a table that the change needs for itself.
+    fn check_no_open_cursor(&self, change: &SchemaChange) -> Result<()> {
+        let (Some(client), schema) = (&self.client_session, self.admission.schema()) else { return Ok(()) };
+        for (table, _) in schema.state.used_tables(&needs_of_cursors(client, &*sql::cluster::DataReader::schema(self)))
+        {
+            let mut parts = change.parts().iter().filter(|part| part.object_name() == table.name);
+            if let Some(statement) = parts.find_map(forbidden_statement) {
+                let message = format!("cannot {statement} \"{}\" while a cursor of this session reads it", table.name);
+                return Err(
+                    Error::precise(Code::InUse, sqlstate::OBJECT_IN_USE, message).with_hint("CLOSE the cursor first")
+                );
+            }
+        }
+        Ok(())
     }
 
     async fn add_to_draft(&self, change: DraftChange, deadline: Instant) -> Result<()> {
+if let DraftChange::Schema(change) = &change { self.check_no_open_cursor(change)?; }
         let session = self.client_session.clone().ok_or_else(|| Error::internal("a draft has no session"))?;
         let (call, client, by) = (Arc::clone(&self.call), self.client.clone(), self.role());
         let view = Arc::clone(&self.admission.schema().state);

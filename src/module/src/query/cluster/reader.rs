@@ -149,6 +149,11 @@ impl DataReader for ClusterAdapter {
         self.run_server_call(call, deadline).await
     }
 
+    async fn export_snapshot(&self, deadline: Instant) -> Result<String> {
+        use crate::interactive::connection::has_savepoints; let database = self.admission.database;
+        self.on_own_fiber(move |it| it.export_snapshot(database, has_savepoints(it.transaction.id), Deadline::at(deadline))).await
+    }
+
     async fn call_sequence(&self, call: SequenceCall, deadline: Instant) -> Result<i64> {
         self.run_sequence_call(call, deadline).await
     }

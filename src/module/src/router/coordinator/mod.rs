@@ -14,6 +14,7 @@ mod commit;
 mod constraints;
 mod draft;
 mod early_end;
+pub mod exports;
 mod global_rows;
 mod last_statement;
 mod locking;
@@ -82,6 +83,7 @@ pub struct Transaction {
     /// The same two, while a schema change validates the newest rows.
     suspended_snapshot: Cell<Option<SuspendedSnapshot>>,
     snapshots_taken: Cell<u32>,
+    exports: exports::Exports,
     /// The snapshot that a backup reads.
     backup_snapshot: Cell<Option<SnapshotRef>>,
     has_run_statement: Cell<bool>,
@@ -180,6 +182,7 @@ impl Transaction {
             snapshot_routes: RefCell::default(),
             suspended_snapshot: Cell::new(None),
             snapshots_taken: Cell::new(0),
+            exports: exports::Exports::default(),
             backup_snapshot: Cell::new(None),
             has_run_statement: Cell::new(false),
             failure: RefCell::default(),

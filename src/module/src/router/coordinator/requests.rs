@@ -94,6 +94,7 @@ impl Transaction {
     }
 
     pub(super) fn release_members(&self, mode: ReleaseMode) {
+        self.exports.end();
         if self.members.borrow().is_empty() {
             return;
         }

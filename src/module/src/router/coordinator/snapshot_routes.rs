@@ -13,7 +13,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 /// The owners of all buckets at the time of a snapshot.
-#[derive(Clone)]
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
 pub struct BucketOwners(Shared<Placement>);
 
 impl BucketOwners {

@@ -8,6 +8,7 @@
 //! catches up in the background, before the history is full.
 
 use super::ROWS_PER_SLICE;
+use super::redefinition::{Progress, Redefinition};
 use crate::host::fiber;
 use crate::storage::TableSet;
 use crud::Layout;
@@ -53,9 +54,11 @@ pub(super) struct SnapshotView {
     coverage: SnapshotCoverage,
     /// The position of the first change that the view lacks; None while it is attached, and after its end.
     position: Cell<Option<u64>>,
-    /// The position of the first change that a serializable transaction has not validated its reads against.
+    /// The position of the first change that serializable transactions validate their reads against.
     unvalidated: Cell<Option<u64>>,
     attachments: Cell<usize>,
+    /// The tables that have been read with later definitions.
+    redefinitions: RefCell<HashMap<TableId, Redefinition>>,
 }
 
 /// Keeps a snapshot attached until it is dropped.
@@ -112,6 +115,7 @@ impl SnapshotView {
                 position: Cell::new(None),
                 unvalidated: Cell::new(None),
                 attachments: Cell::new(0),
+                redefinitions: RefCell::default(),
             });
             let end = Some(registry.history.end());
             registry.reposition(&snapshot, || {
@@ -187,6 +191,21 @@ impl SnapshotView {
         self.coverage.layout(table).and(self.coverage.layouts.committed(table)).map(|layout| layout.table.version)
     }
 
+    /// Takes one step toward reading a table with a later committed definition: see `Redefinition`.
+    pub fn adapt_to(&self, layout: &Arc<Layout>, has_moved_rows: bool) -> Progress {
+        let (id, mut all) = (layout.table.id, self.redefinitions.borrow_mut());
+        let (Some(old), Ok(Some(versions))) = (self.coverage.layouts.committed(id), self.old_versions(id)) else {
+            return Progress::Impossible;
+        };
+        let known = all.remove(&id).filter(|known| known.new.table.version == layout.table.version);
+        let mut it =
+            known.unwrap_or_else(|| Redefinition::new(Arc::clone(&old.table), Arc::clone(layout), has_moved_rows));
+        if self.position.get().is_none() {
+            it.advance(&versions);
+        }
+        all.entry(id).or_insert(it).progress
+    }
+
     /// Like `old_versions`, for a definition that the snapshot lacks but whose stored rows are the same.
     pub fn versions_in_layout(&self, layout: &Arc<Layout>) -> Result<Option<SharedOverlay>> {
         let mut view = self.view.borrow_mut();
@@ -201,14 +220,14 @@ impl SnapshotView {
         self.coverage.layouts.committed(table).is_none_or(|layout| is_temporary(&layout.table.name))
     }
 
-    /// Calls `check` with up to `count` of the changes since the pin that have not passed it before. Returns whether
-    /// none are left.
-    pub fn validate(&self, count: usize, check: impl FnMut(&Change) -> Result<()>) -> Result<bool> {
-        let Some(position) = self.unvalidated.get() else { return Ok(true) };
-        REGISTRY.with_borrow_mut(|registry| {
+    /// Calls `check` with up to `count` of the changes since the pin from the position `passed` on, which it
+    /// advances. Returns whether none are left.
+    pub fn validate(&self, passed: &Cell<u64>, count: usize, check: impl FnMut(&Change) -> Result<()>) -> Result<bool> {
+        let Some(position) = self.unvalidated.get().map(|first| first.max(passed.get())) else { return Ok(true) };
+        REGISTRY.with_borrow(|registry| {
             registry.history.since(position).take(count).try_for_each(check)?;
             let next = registry.history.end().min(position.saturating_add(count as u64));
-            registry.reposition(self, || self.unvalidated.set(Some(next)));
+            passed.set(next);
             Ok(next == registry.history.end())
         })
     }

@@ -18,6 +18,7 @@ mod probe;
 pub mod reads;
 pub mod records;
 pub mod recovery;
+pub mod redefinition;
 mod reservation;
 pub mod snapshots;
 pub mod stuck;
@@ -143,6 +144,7 @@ impl Transactions {
                 let pin = || self.pin(&context, number, tables, as_master, is_partial, deadline);
                 self.redirect_if_deposed(&context, pin).map(Response::Timestamp)
             }
+            Request::ShareSnapshot { context, exporter } => self.share_snapshot(&context, exporter, deadline).map(done),
             Request::SetTimestamp { id, snapshot } => self.set_timestamp(id, snapshot).map(done),
             Request::Unpin { id, number } => {
                 self.snapshots.unpin(id, number..=number);

@@ -65,6 +65,7 @@ impl Visibility {
         context.snapshot.iter().try_for_each(|snapshot| super::await_applied(snapshot.at, deadline))?;
         let snapshot = context.snapshot.map(|snapshot| all.snapshot(context.id, snapshot)).transpose()?;
         let attachment = snapshot.as_ref().map(|snapshot| snapshot.rows.attach());
+        snapshot.iter().try_for_each(|snapshot| snapshot.follow_definitions())?;
         if context.is_member {
             all.participants.borrow_mut().active(context.id)?;
         }

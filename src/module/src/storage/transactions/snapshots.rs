@@ -6,7 +6,8 @@
 use super::Transactions;
 use super::backup_scan::NextChunk;
 use super::history::{self, SnapshotCoverage, SnapshotView};
-use crate::host::{Deadline, Event, logical_clock};
+use super::redefinition::Progress;
+use crate::host::{Deadline, Event, fiber, logical_clock};
 use crate::node::raft::applied::applied_index;
 use crate::storage::{self, TableSet, watching};
 use crud::Layout;
@@ -51,6 +52,12 @@ pub(super) struct Snapshots {
 /// This instance's part of a snapshot of the cluster.
 pub struct PinnedSnapshot {
     pub(super) rows: Rc<SnapshotView>,
+    /// Counts the transactions that share `rows`, which end with the last.
+    sharers: Rc<Cell<usize>>,
+    /// The position in the history up to which its transaction's reads are validated.
+    pub(super) validated: Cell<u64>,
+    /// The definitions that its old versions were last adapted to.
+    adapted_to: RefCell<Weak<TableSet>>,
     is_serializable: bool,
     is_of_transaction: bool,
     buckets: RefCell<SnapshotBuckets>,
@@ -61,6 +68,22 @@ pub struct PinnedSnapshot {
 }
 
 impl PinnedSnapshot {
+    fn new(rows: Rc<SnapshotView>, buckets: SnapshotBuckets, is_of_transaction: bool, is_serializable: bool) -> Self {
+        let (has_opened_all_scans, backup_scan, validated, adapted_to) = Default::default();
+        let (buckets, sharers) = (buckets.into(), Rc::new(Cell::new(1)));
+        Self {
+            rows,
+            sharers,
+            validated,
+            adapted_to,
+            is_serializable,
+            is_of_transaction,
+            buckets,
+            has_opened_all_scans,
+            backup_scan,
+        }
+    }
+
     /// A statement takes a new snapshot after this error. A transaction cannot.
     fn unusable(&self, cause: &str) -> Error {
         if self.is_of_transaction { serialization_error(cause) } else { Error::new(Code::SchemaChanged, cause) }
@@ -88,7 +111,7 @@ impl PinnedSnapshot {
             false => error,
         })?;
         let versions = match versions.filter(|versions| versions.borrow().layout().table.version == table.version) {
-            None => self.versions_beside_draft(layout)?,
+            None => self.versions_of_other_definition(layout)?,
             found => found,
         };
         let changed = || self.unusable(&format!("table \"{}\" was changed after the snapshot was taken", table.name));
@@ -99,13 +122,66 @@ impl PinnedSnapshot {
         versions.ok_or_else(changed)
     }
 
-    /// Returns the old versions if only a draft has changed the definition, or has created the table. A draft changes
+    /// Returns the old versions if they fit the committed definition, or if a draft has created the table. A draft changes
     /// no stored row, and nobody else writes its own tables.
-    fn versions_beside_draft(&self, layout: &Layout) -> Result<Option<SharedOverlay>> {
+    fn versions_of_other_definition(&self, layout: &Layout) -> Result<Option<SharedOverlay>> {
         let (tables, id, version) = (storage::get()?.tables(), layout.table.id, layout.table.version);
-        let is_kept = tables.committed(id).map(|it| it.table.version) == self.rows.committed_version(id);
-        let current = tables.for_reader(id, version).filter(|it| is_kept && it.table.version == version);
-        current.map_or(Ok(None), |current| self.rows.versions_in_layout(current))
+        let current = tables.for_reader(id, version).filter(|it| it.table.version == version);
+        match (self.adapt(&tables, id), current) {
+            (Progress::Impossible, _) => Ok(None),
+            (Progress::Done, Some(current)) => self.rows.versions_in_layout(current),
+            // The statement was planned before the last change.
+            (Progress::Done, None) if self.rows.committed_version(id).is_some_and(|pinned| pinned <= version) => {
+                self.rows.old_versions(id)
+            }
+            _ => Err(Error::new(Code::SchemaChanged, format!("table \"{}\" has just been changed", layout.table.name))),
+        }
+    }
+
+    /// Takes one step toward reading a table with its committed definition.
+    fn adapt(&self, tables: &TableSet, id: TableId) -> Progress {
+        match tables.committed(id) {
+            committed if committed.map(|it| it.table.version) == self.rows.committed_version(id) => Progress::Done,
+            Some(layout) if self.is_of_transaction => {
+                self.rows.adapt_to(layout, layout.is_sharded() && self.buckets.borrow().has_departed_buckets())
+            }
+            _ => Progress::Impossible,
+        }
+    }
+
+    /// Adapts the old versions of all tables whose definitions have changed. It must be attached. May yield.
+    pub(super) fn follow_definitions(&self) -> Result<()> {
+        let storage = storage::get()?;
+        if !self.is_of_transaction
+            || self.adapted_to.replace(Rc::downgrade(&storage.tables())).as_ptr() == Rc::as_ptr(&storage.tables())
+        {
+            return Ok(());
+        }
+        let watched = self.rows.view.borrow().tables();
+        for id in watched {
+            while self.adapt(&storage.tables(), id) == Progress::Unfinished {
+                fiber::sleep_zero();
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the history shows all changes of a table's rows in a form that reads can be validated against.
+    ///
+    /// Errors: `Conflict`.
+    pub(super) fn check_changes_are_known(&self, layout: &Layout) -> Result<()> {
+        let (tables, id) = (storage::get()?.tables(), layout.table.id);
+        // The tuples in the history are not adapted, so their keys in a new index may be incomplete.
+        let is_redefined = tables.committed(id).map(|it| it.table.version) != self.rows.committed_version(id);
+        let has_added_key = || {
+            layout.table.indexes.iter().flat_map(|it| &it.columns).any(|at| layout.table.columns[*at].added.is_some())
+        };
+        if is_redefined && (has_added_key() || self.adapt(&tables, id) != Progress::Done) {
+            return Err(
+                self.unusable(&format!("table \"{}\" was changed after the snapshot was taken", layout.table.name))
+            );
+        }
+        self.old_versions(layout, &[]).map(drop)
     }
 
     /// Checks that none of the snapshot's buckets has moved to another replicaset.
@@ -152,7 +228,10 @@ impl Snapshots {
         while let Some((_, snapshot)) =
             pinned.range(keys.clone()).next().map(|(key, _)| *key).and_then(|key| pinned.remove_entry(&key))
         {
-            snapshot.rows.end(lost_error());
+            snapshot.sharers.update(|count| count - 1);
+            if snapshot.sharers.get() == 0 {
+                snapshot.rows.end(lost_error());
+            }
             if snapshot.buckets.borrow().has_departed_buckets() {
                 self.changed.notify_all();
             }
@@ -199,6 +278,11 @@ impl Snapshots {
         }
         !watched.is_empty()
     }
+}
+
+/// Whether a backup is copying tuples as they are stored.
+pub fn has_backup_scan() -> bool {
+    super::existing().is_some_and(|all| all.snapshots.pinned.borrow().values().any(|it| it.has_opened_all_scans.get()))
 }
 
 /// Waits a while to learn which of this master's moves had ended at a timestamp. A master that lags for longer serves
@@ -269,13 +353,60 @@ impl Transactions {
         let undecided = || Error::new(Code::Conflict, "a commit to a table was in doubt when the snapshot was taken");
         in_doubt.into_iter().for_each(|table| view.invalidate_table(table, undecided()));
         let rows = SnapshotView::begin(view, coverage, is_serializable);
-        let buckets = SnapshotBuckets::new(if is_master { self.snapshots.readable() } else { Rc::from([]) }).into();
-        let (has_opened_all_scans, backup_scan) = Default::default();
-        let snapshot =
-            PinnedSnapshot { rows, is_serializable, is_of_transaction, buckets, has_opened_all_scans, backup_scan };
+        let buckets = SnapshotBuckets::new(if is_master { self.snapshots.readable() } else { Rc::from([]) });
+        let snapshot = PinnedSnapshot::new(rows, buckets, is_of_transaction, is_serializable);
         self.snapshots.unpin(context.id, number..=number);
         self.snapshots.pinned.borrow_mut().insert((context.id, number), Rc::new(snapshot));
         Ok(logical_clock::now())
+    }
+
+    /// Handles `Request::ShareSnapshot`.
+    ///
+    /// Errors: `Conflict` when the exporter's snapshot has ended here.
+    pub(super) fn share_snapshot(
+        &'static self,
+        context: &Context,
+        exporter: Option<TransactionId>,
+        deadline: Deadline,
+    ) -> Result<()> {
+        let (reference, _request) = (context.snapshot.ok_or_else(lost_error)?, self.enter(context)?);
+        let snapshot = match exporter {
+            Some(exporter) => {
+                let original = self.snapshot(exporter, reference)?;
+                let (rows, buckets) = (Rc::clone(&original.rows), original.buckets.borrow().clone());
+                original.sharers.update(|count| count + 1);
+                PinnedSnapshot {
+                    sharers: Rc::clone(&original.sharers),
+                    ..PinnedSnapshot::new(rows, buckets, true, context.is_serializable)
+                }
+            }
+            None => self.pin_unchanged_global_tables(context, reference.at, deadline)?,
+        };
+        self.snapshots.unpin(context.id, reference.number..=reference.number);
+        self.snapshots.pinned.borrow_mut().insert((context.id, reference.number), Rc::new(snapshot));
+        Ok(())
+    }
+
+    /// Starts a snapshot for a timestamp in the past.
+    fn pin_unchanged_global_tables(
+        &self,
+        context: &Context,
+        at: Timestamp,
+        deadline: Deadline,
+    ) -> Result<PinnedSnapshot> {
+        super::await_applied(at, deadline)?;
+        self.participants.borrow_mut().active(context.id)?;
+        let coverage = SnapshotCoverage { layouts: storage::get()?.served_tables(), only: None, has_sharded: false };
+        self.snapshots.watch_all(&coverage)?;
+        let (mut view, state) = (ReadView::starting_at(watching::last_change_time()), crate::node::get()?.state());
+        let cause = "a global table has changed between the export of the snapshot and its import on this replica";
+        let global = coverage.layouts.iter().filter(|layout| !layout.is_sharded()).map(|layout| layout.table.id);
+        // Rows are written before the catalog of their entry is published.
+        let is_newer =
+            |id| logical_clock::last_change(id).index > state.index || state.global_commits.last_write(id) > at.index;
+        global.filter(|id| is_newer(*id)).for_each(|id| view.invalidate_table(id, Error::new(Code::Conflict, cause)));
+        let rows = SnapshotView::begin(view, coverage, context.is_serializable);
+        Ok(PinnedSnapshot::new(rows, SnapshotBuckets::new(Rc::from([])), true, context.is_serializable))
     }
 
     /// Waits a while for the transactions that are prepared, and returns the tables of those that remain.

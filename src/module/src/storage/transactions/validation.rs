@@ -13,7 +13,8 @@ use transactions::read_set::ReadSet;
 
 /// Errors: `Conflict` when the reads include this version of a row that another transaction has changed.
 fn check_not_read(reads: &ReadSet, layout: &Layout, tuple: &[u8]) -> Result<()> {
-    if !reads.covers(layout, tuple)? {
+    // The index of a read may have been dropped.
+    if !reads.covers(layout, tuple).unwrap_or(true) {
         return Ok(());
     }
     let table = &layout.table.name;
@@ -71,13 +72,13 @@ impl Transactions {
         snapshot.check_no_buckets_lost()?;
         for table in reads.tables().filter(|table| !snapshot.rows.is_private(*table)) {
             let layout = tables.get(table).ok_or_else(|| serialization_error("a table that was read is dropped"))?;
-            snapshot.old_versions(layout, &[])?;
+            snapshot.check_changes_are_known(layout)?;
         }
         let from = snapshot.rows.view.borrow().timestamp();
         let check = |change: &Change| match tables.get(change.table).filter(|_| from < change.at && change.at <= at) {
             Some(layout) => change.tuples().try_for_each(|tuple| check_not_read(reads, layout, tuple)),
             None => Ok(()),
         };
-        snapshot.rows.validate(count, check)
+        snapshot.rows.validate(&snapshot.validated, count, check)
     }
 }

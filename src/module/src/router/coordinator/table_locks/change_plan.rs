@@ -29,8 +29,8 @@ pub(super) enum Span {
 pub(super) struct ChangePlan {
     pub locks: Locks,
     pub span: Span,
-    /// Whether masters have to read rows, which may take long.
-    pub reads_rows: bool,
+    /// Whether it keeps writers out while masters work on rows, which may take long.
+    pub closes_tables: bool,
 }
 
 /// Whether a change may alter a table that other sessions can have used.
@@ -47,30 +47,30 @@ pub fn may_need_locks(change: &SchemaChange) -> bool {
 impl ChangePlan {
     /// An invalid change needs no locks: the catalog refuses it with its own error.
     pub fn new(state: &State, by: RoleId, change: &SchemaChange) -> Self {
-        let Ok(ChangeStages { pending, committed }) = state.stages_of(by, change) else { return Self::default() };
+        let Ok(ChangeStages { pending, committed, work }) = state.stages_of(by, change) else { return Self::default() };
         let (mut modes, at_commit) = (modes_between(&state.schema, &pending), modes_between(&pending, &committed));
-        let (work, mut span) =
-            (pending.pending_table_work(), if at_commit.is_empty() { Span::Start } else { Span::StartAndCommit });
+        let mut span =
+            if at_commit.is_empty() { Span::Start } else { Span::StartAndCommit };
         // A transaction cannot be prepared beside the build of a unique index.
         let closed = work.iter().filter(|work| work.adds_unique || work.table.location.is_frozen);
         let closed: Vec<_> = closed.map(|work| (work.table.id, TableLockMode::ShareRowExclusive)).collect();
         if !closed.is_empty() || pending.tables.values().any(|table| table.state == TableState::Dropping) {
             span = Span::Whole;
         }
-        let reads_rows = !closed.is_empty();
+        let closes_tables = !closed.is_empty();
         for (table, mode) in at_commit.into_iter().chain(closed).chain(modes_between(&state.schema, &committed)) {
             modes.entry(table).and_modify(|known| *known = mode.max(*known)).or_insert(mode);
         }
         Self {
             locks: modes.into_iter().map(|(table, mode)| (LockTarget::Table(table), mode)).collect(),
             span,
-            reads_rows,
+            closes_tables,
         }
     }
 
     /// The locks to take. Those that last through long work admit queries.
     pub fn locks_to_take(&self) -> Locks {
-        let mode_max = if self.reads_rows { TableLockMode::Exclusive } else { TableLockMode::AccessExclusive };
+        let mode_max = if self.closes_tables { TableLockMode::Exclusive } else { TableLockMode::AccessExclusive };
         self.locks.iter().map(|(target, mode)| (*target, mode_max.min(*mode))).collect()
     }
 }

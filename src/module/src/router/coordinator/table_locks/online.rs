@@ -62,7 +62,7 @@ impl StatementScope {
         let (node, waiting) = (node::get()?, Waiting::of_change(self, deadline));
         loop {
             self.await_pending_change(deadline)?;
-            let state = node.state();
+            let state = node.state().in_database(compiled_for.database());
             let mut plan = ChangePlan::new(&state, by, change);
             let planned = plan.clone();
             let own = self.transaction.lock_holder();
@@ -74,7 +74,7 @@ impl StatementScope {
             let locks = ChangeLocks { client: Arc::clone(client), plan, from, deadline };
             let locked = LockedChange { statement: self, locks: &locks };
             let is_locked = locked.lock(&waiting, &|| Ok(())).inspect_err(|_| locked.unlock())?;
-            let now = node.state();
+            let now = node.state().in_database(compiled_for.database());
             let is_as_planned =
                 || has_same_tables(change, &state, &now) && ChangePlan::new(&now, by, change) == planned;
             if is_locked && (now.schema.version == state.schema.version || is_as_planned()) {

@@ -15,7 +15,8 @@ fn needs_no_further_checks(new: &Table, old: &Table) -> bool {
     let is_known = |key: &ForeignKey| {
         old.foreign_keys.contains(key) || old.foreign_keys.contains(&ForeignKey { is_valid: false, ..key.clone() })
     };
-    new.key_added_at <= old.key_added_at && new.disabled_below == old.disabled_below
+    new.key_added_at <= old.key_added_at
+        && new.disabled_below == old.disabled_below
         && new.global_unique.iter().all(|unique| old.global_unique.iter().any(|known| known.index == unique.index))
         && new.foreign_keys.iter().all(is_known)
         && new.referenced_by.iter().all(|child| old.referenced_by.contains(child))

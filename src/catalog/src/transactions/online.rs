@@ -20,7 +20,7 @@ pub(super) struct HeldChange {
 pub struct ChangeStages {
     pub pending: Shared<Schema>,
     pub committed: Shared<Schema>,
-pub work: Vec<crate::PendingTableWork>,
+    pub work: Vec<crate::PendingTableWork>,
 }
 
 impl State {

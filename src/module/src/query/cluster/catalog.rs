@@ -47,7 +47,7 @@ impl ClusterAdapter {
 
     fn requester(&self) -> Requester {
         Requester { role: self.role(), database: self.admission.database, pid: self.pid }
-}
+    }
 
     /// Errors: `InUse` if a cursor of the transaction reads a table that the change needs for itself.
     fn check_no_open_cursor(&self, change: &SchemaChange) -> Result<()> {
@@ -66,7 +66,9 @@ impl ClusterAdapter {
     }
 
     async fn add_to_draft(&self, change: DraftChange, deadline: Instant) -> Result<()> {
-if let DraftChange::Schema(change) = &change { self.check_no_open_cursor(change)?; }
+        if let DraftChange::Schema(change) = &change {
+            self.check_no_open_cursor(change)?;
+        }
         let session = self.client_session.clone().ok_or_else(|| Error::internal("a draft has no session"))?;
         let (call, client, by) = (Arc::clone(&self.call), self.client.clone(), self.role());
         let view = Arc::clone(&self.admission.schema().state);

@@ -150,8 +150,12 @@ impl DataReader for ClusterAdapter {
     }
 
     async fn export_snapshot(&self, deadline: Instant) -> Result<String> {
-        use crate::interactive::connection::has_savepoints; let database = self.admission.database;
-        self.on_own_fiber(move |it| it.export_snapshot(database, has_savepoints(it.transaction.id), Deadline::at(deadline))).await
+        use crate::interactive::connection::has_savepoints;
+        let database = self.admission.database;
+        self.on_own_fiber(move |it| {
+            it.export_snapshot(database, has_savepoints(it.transaction.id), Deadline::at(deadline))
+        })
+        .await
     }
 
     async fn call_sequence(&self, call: SequenceCall, deadline: Instant) -> Result<i64> {

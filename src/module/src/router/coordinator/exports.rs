@@ -26,8 +26,8 @@ const ANSWER_MS: u64 = 3_000;
 /// The snapshots that a transaction has exported.
 #[derive(Default)]
 pub(super) struct Exports {
-/// The database of the transaction, once it has exported its own snapshot.
-database: Cell<Option<DatabaseId>>,
+    /// The database of the transaction, once it has exported its own snapshot.
+    database: Cell<Option<DatabaseId>>,
     /// At READ COMMITTED it has no snapshot, so a further transaction holds each.
     holders: RefCell<Vec<Rc<Transaction>>>,
 }
@@ -42,7 +42,8 @@ impl Exports {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Description { database: DatabaseId,
+struct Description {
+    database: DatabaseId,
     snapshot: SnapshotRef,
     owners: BucketOwners,
     /// The instances that have it, with the replicasets of the masters.
@@ -56,7 +57,8 @@ fn describe(id: TransactionId) -> Option<Description> {
     let transaction = registry::find(id)?;
     let members = transaction.members.borrow();
     let pinned = members.iter().filter(|(_, member)| !member.is_left_out);
-    Some(Description { database: transaction.exports.database.get()?,
+    Some(Description {
+        database: transaction.exports.database.get()?,
         snapshot: transaction.snapshot.get()?,
         owners: transaction.bucket_owners()?,
         pinned: pinned.map(|(name, member)| (name.clone(), member.replicaset.clone())).collect(),
@@ -149,7 +151,9 @@ impl StatementScope {
             ));
         }
         let (exporter, found) = find(name, deadline)?;
-if found.database != session.database() { return Err(Error::new(Code::Unsupported, "the snapshot belongs to another database")); }
+        if found.database != session.database() {
+            return Err(Error::new(Code::Unsupported, "the snapshot belongs to another database"));
+        }
         if transaction.is_serializable() {
             check_serializable(
                 &found,

@@ -49,8 +49,7 @@ impl ChangePlan {
     pub fn new(state: &State, by: RoleId, change: &SchemaChange) -> Self {
         let Ok(ChangeStages { pending, committed, work }) = state.stages_of(by, change) else { return Self::default() };
         let (mut modes, at_commit) = (modes_between(&state.schema, &pending), modes_between(&pending, &committed));
-        let mut span =
-            if at_commit.is_empty() { Span::Start } else { Span::StartAndCommit };
+        let mut span = if at_commit.is_empty() { Span::Start } else { Span::StartAndCommit };
         // A transaction cannot be prepared beside the build of a unique index.
         let closed = work.iter().filter(|work| work.adds_unique || work.table.location.is_frozen);
         let closed: Vec<_> = closed.map(|work| (work.table.id, TableLockMode::ShareRowExclusive)).collect();

@@ -65,7 +65,7 @@ impl State {
     }
 
     /// The number of tables in all databases.
-    pub(crate) fn table_count(&self) -> usize {
+    pub fn table_count(&self) -> usize {
         self.schemas().map(|(_, schema)| schema.tables.len()).sum()
     }
 

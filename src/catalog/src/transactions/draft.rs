@@ -67,8 +67,23 @@ impl State {
 
     /// The definitions that the spaces of masters must have: the committed ones, and what drafts have added to them.
     pub fn spaces(&self) -> BTreeMap<TableId, &Table> {
-        let drafted = self.transactions.drafts().flat_map(|(_, draft)| &draft.steps).flat_map(|step| &step.spaces);
-        self.all_tables().map(|table| &**table).chain(drafted).map(|table| (table.id, table)).collect()
+        self.spaces_among(|_| true)
+    }
+
+    /// Like `spaces`, for some ids.
+    pub fn spaces_among(&self, is_wanted: impl Fn(TableId) -> bool) -> BTreeMap<TableId, &Table> {
+        let all = self.all_tables().map(|table| &**table).chain(self.spaces_of_drafts());
+        all.filter(|table| is_wanted(table.id)).map(|table| (table.id, table)).collect()
+    }
+
+    fn spaces_of_drafts(&self) -> impl Iterator<Item = &Table> {
+        self.transactions.drafts().flat_map(|(_, draft)| &draft.steps).flat_map(|step| &step.spaces)
+    }
+
+    /// The spaces that drafts and the pending change create or extend.
+    pub fn uncommitted_spaces(&self) -> Vec<TableId> {
+        let work = self.pending_table_work();
+        self.spaces_of_drafts().chain(work.iter().map(|work| &work.table)).map(|table| table.id).collect()
     }
 
     /// The transaction that has created or altered a sequence.

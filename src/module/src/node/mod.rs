@@ -63,6 +63,8 @@ pub struct Node {
     pub mastership: WorkSignal,
     /// Serializes changes to Tarantool's schema.
     pub schema_work: Rc<FiberMutex>,
+    /// Held by a pass of the reconciler, which may run beside a build that holds `schema_work`.
+    pub reconciliation: Rc<FiberMutex>,
     /// Fires when this instance became writable or read-only, or its spaces changed.
     pub storage_changed: Rc<Event>,
 }

@@ -21,21 +21,22 @@ pub mod sequences;
 mod sizes;
 pub mod stopping;
 pub mod submission;
+mod table_routes;
 mod task_homes;
 pub mod tasks;
 
 use crate::host::{Deadline, Event};
 use crate::net::{InstancePeer, Pool};
 use crate::storage::{self, TableSet};
-use catalog::State;
+use catalog::{Placement, Shared, State, Topology};
 use crud::{Layout, RowWriter};
-use foldhash::{HashMap, HashMapExt};
 use model::error::closest_name;
 use model::{BucketId, Code, Error, InstanceName, ReplicasetName, Result, Table, TableId, TierBuckets, TierName};
 use sharding::BucketRange;
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
+use table_routes::{TableRoutes, TierRoutes};
 
 /// A replicaset as a router sees it.
 pub struct ReplicasetRoute {
@@ -120,10 +121,11 @@ pub struct RoutingSnapshot {
     pub switched: u64,
     /// The catalog version at which rows last changed their replicaset, by a move of buckets or between tiers.
     pub moved: u64,
-    by_name: HashMap<Box<str>, Rc<TableRoute>>,
-    by_id: HashMap<TableId, Rc<TableRoute>>,
-    tasks: Option<Rc<TableRoute>>,
-    tiers: HashMap<TierName, Rc<TierRoute>>,
+    tables: Rc<TableRoutes>,
+    tiers: TierRoutes,
+    /// The parts of the catalog that `tiers` was built from.
+    topology: Shared<Topology>,
+    placement: Shared<Placement>,
 }
 
 impl RoutingSnapshot {
@@ -131,7 +133,7 @@ impl RoutingSnapshot {
     ///
     /// Errors: `NoSuchTable` with the nearest name.
     pub fn table(&self, name: &str) -> Result<&Rc<TableRoute>> {
-        self.by_name.get(name).ok_or_else(|| {
+        self.tables.by_name.get(name).ok_or_else(|| {
             if self.version == 0 {
                 return Error::new(Code::NotReady, "this instance is starting, and does not know the tables yet");
             }
@@ -140,7 +142,7 @@ impl RoutingSnapshot {
                 return Error::new(Code::NoSuchTable, message);
             }
             let error = Error::new(Code::NoSuchTable, format!("there is no table \"{name}\""));
-            match closest_name(name, self.by_name.keys().map(AsRef::as_ref)) {
+            match closest_name(name, self.tables.by_name.keys().map(AsRef::as_ref)) {
                 Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
                 None => error,
             }
@@ -159,7 +161,8 @@ impl RoutingSnapshot {
     ///
     /// Errors: `SchemaChanged` when it was dropped.
     pub fn table_by_id(&self, id: TableId) -> Result<&Rc<TableRoute>> {
-        self.by_id
+        self.tables
+            .by_id
             .get(&id)
             .ok_or_else(|| Error::new(Code::SchemaChanged, "the table was dropped while a request used it"))
     }
@@ -210,57 +213,35 @@ impl RoutingSnapshot {
     fn new(
         state: &State,
         resolver: &MasterResolver<'_>,
-        tables: &TableSet,
+        tables: &Rc<TableSet>,
         before: &RoutingSnapshot,
     ) -> Result<RoutingSnapshot> {
-        let mut tiers = HashMap::new();
-        for tier in state.placement.maps.keys() {
-            let route = tier_route(state, resolver, tier, before.tiers.get(tier))?;
-            tiers.extend(route.map(|route| (tier.clone(), Rc::new(route))));
-        }
-        let mut snapshot = RoutingSnapshot {
+        let has_same_owners =
+            std::ptr::eq(&*before.topology, &*state.topology) && std::ptr::eq(&*before.placement, &*state.placement);
+        let (routes, tiers) = if has_same_owners {
+            (before.tables.updated(state, &before.tiers, tables), before.tiers.clone())
+        } else {
+            let mut tiers = TierRoutes::default();
+            for tier in state.placement.maps.keys() {
+                let route = tier_route(state, resolver, tier, before.tiers.get(tier))?;
+                tiers.extend(route.map(|route| (tier.clone(), Rc::new(route))));
+            }
+            (TableRoutes::new(state, &tiers, tables), tiers)
+        };
+        Ok(RoutingSnapshot {
             version: state.version,
             schema_version: state.schema.version,
             may_change_definitions: state.schema.pending.is_some()
                 || !state.transactions.locks.is_empty()
-                || state.all_tables().any(|table| !table.constraints.is_empty()),
+                || tables.has_constraints(),
             has_table_locks: !state.transactions.locks.is_empty(),
             switched: state.placement.switched,
             moved: state.placement.version.max(state.placement.switched),
             tiers,
-            ..RoutingSnapshot::default()
-        };
-        for layout in tables.iter() {
-            let tier = match &layout.table.distribution {
-                model::Distribution::Global => None,
-                model::Distribution::Sharded { tier, .. } => match snapshot.tiers.get(tier) {
-                    Some(route) => Some(Rc::clone(route)),
-                    None => continue,
-                },
-            };
-            let names =
-                if layout.table.is_internal() { state.placement.maps.keys().collect() } else { layout.table.tiers() };
-            let tiers = names.into_iter().filter_map(|name| snapshot.tiers.get(name).cloned()).collect();
-            let (table, constraints) = (&layout.table, &layout.table.constraints);
-            let is_local = |key: &model::ForeignKey| {
-                tables.get(key.parent).is_some_and(|it| crud::references::is_within_bucket(table, key, &it.table))
-            };
-            let is_checked_by_masters =
-                tier.is_some() && constraints.global_unique.is_empty() && constraints.foreign_keys.iter().all(is_local);
-            let route = Rc::new(TableRoute { layout: Arc::clone(layout), tier, tiers, is_checked_by_masters });
-            if layout.table.is_internal() {
-                snapshot.tasks = Some(Rc::clone(&route));
-            } else if !table.location.database.is_main() {
-                // Only SQL knows its name.
-            } else if !tables.is_drafted(table.id) {
-                snapshot.by_name.insert(layout.table.name.as_str().into(), Rc::clone(&route));
-            } else if let Some(layout) = tables.committed(table.id) {
-                let committed = TableRoute { layout: Arc::clone(layout), ..TableRoute::clone(&route) };
-                snapshot.by_name.insert(layout.table.name.as_str().into(), Rc::new(committed));
-            }
-            snapshot.by_id.insert(layout.table.id, route);
-        }
-        Ok(snapshot)
+            tables: routes,
+            topology: state.topology.clone(),
+            placement: state.placement.clone(),
+        })
     }
 }
 

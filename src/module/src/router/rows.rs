@@ -68,8 +68,12 @@ impl Router {
         let mut route = snapshot.table_by_id(table.id)?;
         if route.layout.table.version > table.version {
             // That may be the definition of another transaction's draft. The name leads to the committed one.
-            route =
-                snapshot.by_name.get(table.name.as_str()).filter(|it| it.layout.table.id == table.id).unwrap_or(route);
+            route = snapshot
+                .tables
+                .by_name
+                .get(table.name.as_str())
+                .filter(|it| it.layout.table.id == table.id)
+                .unwrap_or(route);
         }
         if !route.layout.table.is_unchanged_apart_from_tiers(table.version) {
             let message = format!("table \"{}\" was changed while the statement ran", table.name);

@@ -22,12 +22,12 @@ impl RoutingSnapshot {
     /// Returns the tier for tasks with this table and key, or without a key. None when the table was dropped: such
     /// tasks stay where they are.
     pub fn tier_of_tasks(&self, place: Option<(TableId, &[u8])>) -> Option<&TierBuckets> {
-        let tasks = self.tasks.as_ref()?;
+        let tasks = self.tables.tasks.as_ref()?;
         let Some((table, key)) = place.filter(|_| tasks.tiers.len() > 1) else {
             return Some(&tasks.tier.as_ref()?.buckets);
         };
-        let successor = || self.by_id.values().find(|route| route.layout.table.stable_id() == table);
-        let route = self.by_id.get(&table).or_else(successor)?;
+        let successor = || self.tables.by_id.values().find(|route| route.layout.table.stable_id() == table);
+        let route = self.tables.by_id.get(&table).or_else(successor)?;
         match &route.layout.table.location.present {
             Some(tiering) => route.writer().tier_of_key(tiering, key).ok(),
             None => Some(&route.tier.as_ref()?.buckets),
@@ -113,7 +113,7 @@ impl Router {
         ask: impl Fn(&Rc<ReplicasetRoute>) -> Result<T, AttemptFailure>,
     ) -> Result<T, AttemptFailure> {
         let (snapshot, node) = (self.routes(), node::get().map_err(AttemptFailure::NotSent)?);
-        let tiers = snapshot.tasks.as_ref().map(|tasks| tasks.tiers.as_slice()).unwrap_or_default();
+        let tiers = snapshot.tables.tasks.as_ref().map(|tasks| tasks.tiers.as_slice()).unwrap_or_default();
         let (mut not_found, mut inconclusive) = (AttemptFailure::Refused(no_such_task(id), 0), None);
         let mut targets =
             tiers.iter().map(|tier| snapshot.master_in(Some(&tier.buckets), id)).collect::<Result<Vec<_>, _>>()?;

@@ -133,7 +133,7 @@ pub fn send_to(
 impl Router {
     /// The task table; None until its first use.
     pub fn task_table(&self) -> Option<Rc<TableRoute>> {
-        self.snapshot.borrow().tasks.clone()
+        self.snapshot.borrow().tables.tasks.clone()
     }
 
     /// Creates the task table if it does not exist. Errors: those of a schema change.

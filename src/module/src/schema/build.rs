@@ -61,7 +61,10 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
         }
         Ok(())
     };
-    node.schema_work.run(deadline, || work().map_err(|error| final_if_stalled(node, pending, error)))
+    let tables = all.iter().map(|work| work.table.id).collect();
+    reconciler::build_exclusively(node, pending.id, tables, deadline, || {
+        work().map_err(|error| final_if_stalled(node, pending, error))
+    })
 }
 
 /// A change without a timeout must not be repeated for ever, because all others wait for it.
@@ -87,7 +90,7 @@ fn build_table(node: &Node, pending: &PendingChange, work: &PendingTableWork) ->
     }
     let _reserved = reserve_new_indexes(table)?;
     rows::validate_and_backfill(node, pending.id, work)?;
-    if state.spaces().get(&table.id).is_some_and(|known| known.state == TableState::Operable) {
+    if state.spaces_among(|id| id == table.id).get(&table.id).is_some_and(|known| known.state == TableState::Operable) {
         spaces::update_format(table)?;
     }
     failpoint::trigger("schema.rows_prepared");

@@ -14,8 +14,9 @@ use std::ffi::c_int;
 use tlua::ffi::lua_State;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The delay that lets one inspection cover a burst of changes.
+/// The delay that lets one inspection cover a burst of changes. It grows with the time that an inspection takes.
 const GATHER_S: f64 = 0.1;
+const GATHER_PER_TABLE_S: f64 = 0.000_2;
 /// The first and the maximum pause before differences are checked again.
 const RECHECK_FIRST_MS: u64 = 300;
 const RECHECK_MAX_MS: u64 = 30_000;
@@ -39,7 +40,8 @@ pub fn start(node: &'static Node) -> Result<()> {
         let (mut last, mut pause_ms) = (None, RECHECK_FIRST_MS);
         while !fiber::is_cancelled() {
             due.wait();
-            fiber::sleep(GATHER_S);
+            let state = node.state();
+            fiber::sleep(GATHER_S + GATHER_PER_TABLE_S * state.table_count() as f64);
             let outcome =
                 inspect_once(node, &mut last).inspect_err(|error| log::warn!("schema: not repaired: {error}"));
             if outcome == Ok(true) {
@@ -163,6 +165,10 @@ impl Findings {
             }
             if done % TABLES_PER_YIELD == 0 {
                 fiber::sleep_zero();
+                // The findings would be discarded.
+                if version(&node.state()) != version(state) {
+                    break;
+                }
             }
         }
         // A routine's body is compiled on first call and cached under this version.

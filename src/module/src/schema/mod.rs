@@ -8,4 +8,5 @@ pub mod provisional_indexes;
 pub mod reconciler;
 pub mod resharding;
 mod rows;
+mod stale_spaces;
 mod uncommitted;

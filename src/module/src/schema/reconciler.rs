@@ -4,20 +4,20 @@
 //! A master changes Tarantool's schema, and replicas receive the changes by replication. The work is always derived by
 //! comparison and never stored, so after a crash or a full disk the next attempt simply continues it.
 
-use super::provisional_indexes;
-use crate::host::{Deadline, WorkSignal, failpoint, fiber, space};
+use super::{provisional_indexes, stale_spaces};
+use crate::host::{Deadline, WorkSignal, failpoint, fiber, guard, space};
 use crate::local::box_cfg;
 use crate::node::Node;
 use crate::node::raft::disk;
 use crate::node::schema_change;
 use crate::router;
 use crate::storage::{self, spaces, truncation};
-use catalog::State;
 use catalog::schema::TABLE_ID_FIRST;
+use catalog::{SchemaChangeId, State};
 use model::access::ADMIN;
 use model::{Code, Error, Result, Table, TableId, TableState};
-use std::cell::Cell;
-use std::collections::HashMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, HashMap};
 use std::fmt::Display;
 
 /// The pause before failed work is retried.
@@ -29,6 +29,8 @@ pub(super) const TABLES_PER_YIELD: usize = 100;
 
 tx_local! {
     static DUE: Cell<Option<&'static WorkSignal>> = const { Cell::new(None) };
+    /// The change whose build holds `Node::schema_work`, and the spaces that it works on.
+    static BUILD: RefCell<Option<(SchemaChangeId, BTreeSet<TableId>)>> = const { RefCell::new(None) };
 }
 
 /// Starts the fiber that reconciles the schema after catalog changes.
@@ -59,7 +61,42 @@ pub fn reconcile(node: &Node) -> Result<()> {
     if due_version(node).is_none() {
         return Ok(());
     }
-    node.schema_work.run(Deadline::NEVER, || reconcile_locked(node))
+    loop {
+        node.schema_work.await_idle_or(|| spaces_of_build(node).is_some())?;
+        if !node.schema_work.is_busy() {
+            return node.schema_work.run(Deadline::NEVER, || reconcile_locked(node));
+        }
+        let beside_build = || spaces_of_build(node).map(|built| run_pass(node, &built)).transpose();
+        if node.reconciliation.run(Deadline::NEVER, beside_build)?.is_some() {
+            return Ok(());
+        }
+    }
+}
+
+/// Runs the build of a change on these spaces. Only the reconciliation of other spaces can run beside it.
+pub(super) fn build_exclusively(
+    node: &Node,
+    change: SchemaChangeId,
+    tables: BTreeSet<TableId>,
+    deadline: Deadline,
+    build: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    node.schema_work.run(deadline, || {
+        BUILD.set(Some((change, tables.clone())));
+        let built = guard::catch_panic(build);
+        BUILD.set(None);
+        let joined = node.reconciliation.run(Deadline::NEVER, || Ok(()));
+        stale_spaces::mark(tables);
+        built.and(joined)
+    })
+}
+
+/// The spaces of the running build, if they need nothing from the reconciler.
+fn spaces_of_build(node: &Node) -> Option<BTreeSet<TableId>> {
+    let (change, tables) = BUILD.with_borrow(Clone::clone)?;
+    let is_pending = node.state().schema.pending.as_ref().is_some_and(|pending| pending.id == change);
+    let is_same_term = node.master_term() == Some(node.status.reconciled.get().0);
+    (is_pending && is_same_term && !tables.iter().copied().any(storage::table_locks::is_unsettled)).then_some(tables)
 }
 
 /// The master term and the `State::spaces_version` to reach; None if there is nothing to do.
@@ -69,12 +106,16 @@ fn due_version(node: &Node) -> Option<(u64, u64)> {
 }
 
 fn reconcile_locked(node: &Node) -> Result<()> {
+    node.reconciliation.run(Deadline::NEVER, || run_pass(node, &BTreeSet::new()))
+}
+
+fn run_pass(node: &Node, skipped: &BTreeSet<TableId>) -> Result<()> {
     if let Some((term, last)) = due_version(node) {
         if term != node.status.reconciled.get().0 {
-            create_services(node)?;
+            create_services(node).and_then(|()| mark_all_stale(node))?;
         }
         failpoint::trigger("schema.conforming");
-        apply_catalog(node)?;
+        apply_catalog(node, skipped)?;
         failpoint::trigger("schema.conformed");
         node.status.reconciled.set((term, last));
     }
@@ -93,7 +134,17 @@ pub(super) fn await_operations(node: &Node) -> Result<()> {
 ///
 /// Errors: any Tarantool error.
 pub(super) fn force_reconcile(node: &Node) -> Result<()> {
-    node.schema_work.run(Deadline::NEVER, || create_services(node).and_then(|()| apply_catalog(node)))
+    node.schema_work.run(Deadline::NEVER, || {
+        create_services(node)?;
+        mark_all_stale(node)?;
+        apply_catalog(node, &BTreeSet::new())
+    })
+}
+
+fn mark_all_stale(node: &Node) -> Result<()> {
+    let existing = spaces::existing_indexes(TABLE_ID_FIRST)?.into_iter().map(|(space, _)| space);
+    stale_spaces::mark(existing.chain(node.state().all_tables().map(|table| table.id)));
+    Ok(())
 }
 
 /// Creates picodata's own users, functions and spaces if they are missing.
@@ -106,17 +157,22 @@ fn create_services(node: &Node) -> Result<()> {
 
 /// Creates missing tables, drops spaces and indexes that are not in the catalog, and empties truncated tables. The
 /// instance must be writable.
-fn apply_catalog(node: &Node) -> Result<()> {
+fn apply_catalog(node: &Node, skipped: &BTreeSet<TableId>) -> Result<()> {
     let state = &*node.state();
     let work = state.pending_table_work();
-    let all = state.spaces();
+    let storage = storage::get()?;
+    // TRUNCATE also brings back a space that was lost.
+    stale_spaces::mark(storage.truncations.pending(state).into_iter().map(|(table, _)| table));
+    let stale = &stale_spaces::find(state) - skipped;
+    // A pass that fails may have created any of them.
+    stale_spaces::mark(stale.iter().copied());
+    let all = state.spaces_among(|id| stale.contains(&id));
     let tables = || all.values().copied().filter(|table| table.state != TableState::Preparing);
     // Drop first: a dropped object's name may now belong to another.
     let needed = tables().chain(work.iter().map(|work| &work.table));
-    drop_others(node, state, &needed.map(|table| (table.id, table)).collect())?;
+    drop_others(node, state, &stale, &needed.map(|table| (table.id, table)).collect())?;
     let mut failures = Failures::default();
     failures.record("renamed tables", spaces::rename_spaces(tables()));
-    let storage = storage::get()?;
     for (done, table) in (1..).zip(tables()) {
         let is_ahead = work.iter().any(|work| work.table.id == table.id)
             && spaces::has_index(table.id, 0)?
@@ -138,6 +194,9 @@ fn apply_catalog(node: &Node) -> Result<()> {
             false => storage.truncations.truncate(table, change),
         }
     })?;
+    if !failures.has_any {
+        stale_spaces::confirm(state, &stale);
+    }
     failures.first_transient.map_or(Ok(()), Err)
 }
 
@@ -146,6 +205,7 @@ fn apply_catalog(node: &Node) -> Result<()> {
 struct Failures {
     /// The first transient error. If set, the whole pass is retried.
     first_transient: Option<Error>,
+    has_any: bool,
 }
 
 impl Failures {
@@ -154,6 +214,7 @@ impl Failures {
     /// not wait for it.
     fn record(&mut self, subject: impl Display, result: Result<()>) {
         let Err(error) = result else { return };
+        self.has_any = true;
         if error.code.is_retryable() || matches!(error.code, Code::Storage | Code::Cancelled) {
             self.first_transient.get_or_insert(error);
         } else {
@@ -162,9 +223,13 @@ impl Failures {
     }
 }
 
-/// Drops all table spaces and indexes that are not in `needed`.
-fn drop_others(node: &Node, state: &State, needed: &HashMap<TableId, &Table>) -> Result<()> {
-    for (table, index) in spaces::existing_indexes(TABLE_ID_FIRST)? {
+/// Drops the stale spaces, and their indexes, that are not in `needed`.
+fn drop_others(node: &Node, state: &State, stale: &BTreeSet<TableId>, needed: &HashMap<TableId, &Table>) -> Result<()> {
+    let mut existing = Vec::new();
+    for table in stale {
+        existing.extend(spaces::index_rows(*table)?.into_keys().map(|index| (*table, index)));
+    }
+    for (table, index) in existing {
         match needed.get(&table) {
             None if spaces::is_table_space(table)? => {
                 failpoint::trigger("schema.dropping");

@@ -66,6 +66,7 @@ pub fn start_node(config: Config, me: LocalIdentity, bootstrap: bool, joined_in:
         status: LocalStatus::new()?,
         mastership: WorkSignal::new()?,
         schema_work: FiberMutex::new("other work on the schema")?,
+        reconciliation: FiberMutex::new("another update of the spaces")?,
         storage_changed: Rc::new(Event::new()?),
     })?;
     internal::TRIGGERS.call_msgpack("install", &[0x90])?;

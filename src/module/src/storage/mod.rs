@@ -24,6 +24,7 @@ pub mod select;
 pub mod spaces;
 mod store;
 pub mod table_locks;
+mod table_set;
 pub mod tracker;
 pub mod transactions;
 pub mod truncation;
@@ -35,142 +36,21 @@ use crate::host::{Deadline, Event, fiber, txn};
 use crate::local::disk_full;
 use crate::replication::acks;
 use crate::replication::lease;
-use catalog::{Move, MoveId, SchemaChangeId, State};
-use crud::batch::{Tables, no_such_table};
-use crud::{BucketGuard, BucketState, Layout};
+use catalog::{Move, MoveId, State};
+use crud::batch::Tables;
+use crud::{BucketGuard, BucketState};
 use foldhash::HashMap;
-use model::{BucketId, Code, Distribution, Error, InstanceName, Result, TableId, TableState};
+use model::{BucketId, Code, Error, InstanceName, Result, TableId};
 use sharding::{BucketRange, MovePhase};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeSet, HashSet};
 use std::rc::Rc;
-use std::sync::Arc;
 
 pub use constraints::{locked_as_needs_transaction, needs_transaction_error};
 use in_flight::{Barrier, InFlightWrites};
 pub use store::{BoxCursor, BoxStore};
+pub use table_set::{TableSet, lost_table_error};
 use truncation::Truncations;
-
-/// The tables of one catalog version, ready for use.
-#[derive(Debug, Default)]
-pub struct TableSet {
-    /// Where a draft has changed a table, that definition is here, because only its transaction can write the table.
-    by_id: HashMap<TableId, Arc<Layout>>,
-    /// The tables that drafts have changed or created, with their committed definitions.
-    drafted: HashMap<TableId, Option<Arc<Layout>>>,
-    /// The number of buckets in each sharded table's own tier.
-    bucket_counts: HashMap<TableId, u32>,
-    /// The names of the tables that are not served because this replicaset has lost their spaces and rows.
-    lost: HashMap<TableId, String>,
-}
-
-impl TableSet {
-    pub fn get(&self, id: TableId) -> Option<&Arc<Layout>> {
-        self.by_id.get(&id)
-    }
-
-    pub fn is_drafted(&self, id: TableId) -> bool {
-        self.drafted.contains_key(&id)
-    }
-
-    pub fn committed(&self, id: TableId) -> Option<&Arc<Layout>> {
-        self.get(id).and_then(|layout| self.drafted.get(&id).map_or(Some(layout), Option::as_ref))
-    }
-
-    /// Like `get`, for a reader that has planned with this version. That may be the committed one.
-    pub fn for_reader(&self, id: TableId, version: u64) -> Option<&Arc<Layout>> {
-        let newest = self.get(id)?;
-        Some(if newest.table.version == version { newest } else { self.committed(id).unwrap_or(newest) })
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = &Arc<Layout>> {
-        self.by_id.values()
-    }
-
-    /// The number of buckets in a table's own tier; 0 for a global table.
-    fn bucket_count(&self, id: TableId) -> u32 {
-        self.bucket_counts.get(&id).copied().unwrap_or(0)
-    }
-
-    /// Builds the set of operable tables, reusing the layouts of unchanged definitions from `before`.
-    fn from_state(state: &State, before: &TableSet) -> TableSet {
-        let operable = state.all_tables().filter(|table| table.state == TableState::Operable);
-        let layouts = operable.map(|table| match before.committed(table.id) {
-            Some(layout) if layout.table.version == table.version => Arc::clone(layout),
-            _ if table.is_internal() && table.is_relocating() => {
-                let mut layout = Layout::new(table.arc());
-                layout.hidden_filter = Some(relocating::is_task_hidden);
-                Arc::new(layout)
-            }
-            Some(layout) => Arc::new(Layout::from_previous(layout, table.arc())),
-            None => Arc::new(Layout::new(table.arc())),
-        });
-        let mut by_id: HashMap<_, _> = layouts.map(|layout| (layout.table.id, layout)).collect();
-        let mut drafted = HashMap::default();
-        for (id, table) in state.transactions.drafts().flat_map(|(_, draft)| draft.tables()) {
-            let is_same = |layout: &&Arc<Layout>| layout.table.version == table.version;
-            if by_id.get(&id).filter(is_same).is_none() {
-                let layout = before.get(id).filter(is_same).cloned().unwrap_or_else(|| Layout::new(table.arc()).into());
-                drafted.insert(id, by_id.insert(id, layout));
-            }
-        }
-        let bucket_count = |layout: &Arc<Layout>| match &layout.table.distribution {
-            Distribution::Sharded { tier, .. } => Some((layout.table.id, state.placement.map(tier)?.bucket_count())),
-            Distribution::Global => None,
-        };
-        TableSet {
-            bucket_counts: by_id.values().filter_map(bucket_count).collect(),
-            by_id,
-            drafted,
-            ..TableSet::default()
-        }
-    }
-
-    /// Returns the set without sharded tables that await truncation, global tables whose rows are incomplete, and lost
-    /// tables.
-    fn without(
-        &self,
-        due: &[(TableId, SchemaChangeId)],
-        unreadable: &BTreeSet<TableId>,
-        lost: &BTreeSet<TableId>,
-    ) -> TableSet {
-        let stays = |layout: &&Arc<Layout>| match layout.is_sharded() {
-            _ if lost.contains(&layout.table.id) => false,
-            true => due.iter().all(|(table, _)| *table != layout.table.id),
-            false => !unreadable.contains(&layout.table.id),
-        };
-        TableSet {
-            by_id: self.iter().filter(stays).map(|layout| (layout.table.id, Arc::clone(layout))).collect(),
-            drafted: self.drafted.clone(),
-            bucket_counts: self.bucket_counts.clone(),
-            lost: lost.iter().filter_map(|id| Some((*id, self.get(*id)?.table.name.clone()))).collect(),
-        }
-    }
-}
-
-impl Tables for TableSet {
-    fn layout(&self, id: TableId) -> Option<&Layout> {
-        self.get(id).map(Arc::as_ref).filter(|layout| relocating::check_not_sealed(layout).is_ok())
-    }
-
-    fn check_present(&self, original: &Layout) -> Result<()> {
-        get()?
-            .tables()
-            .get(original.table.id)
-            .map_or(Ok(()), |now| now.table.check_request_version(original.table.version))
-    }
-
-    fn missing_table_error(&self, id: TableId) -> Error {
-        let sealed = self.get(id).and_then(|layout| relocating::check_not_sealed(layout).err());
-        sealed.or_else(|| self.lost.get(&id).map(|name| lost_table_error(name))).unwrap_or_else(|| no_such_table(id))
-    }
-}
-
-/// The error for requests to a table whose space was dropped outside picodata.
-pub fn lost_table_error(table: &str) -> Error {
-    Error::new(Code::Corrupted, format!("table \"{table}\" has lost its space and its rows on a replicaset"))
-        .with_hint("picodata.status() says where; restore a backup, or accept the loss of all rows with TRUNCATE")
-}
 
 /// The buckets that were read while they had unconfirmed writes, each with its count of in-doubt writes.
 #[derive(Default)]
@@ -336,8 +216,7 @@ impl Storage {
     /// Whether every table is served, apart from those whose space is lost: none is waiting for a TRUNCATE to be
     /// applied.
     fn serves_all(&self) -> bool {
-        let served = self.served_tables.borrow();
-        served.by_id.len() + served.lost.len() == self.tables.borrow().by_id.len()
+        self.served_tables.borrow().count_with_lost() == self.tables.borrow().count_with_lost()
     }
 
     /// Whether the spaces may contain rows that this instance does not serve.
@@ -402,7 +281,7 @@ impl Storage {
 
     /// Applies a catalog state. `is_writable`: whether box accepts writes.
     pub fn apply_catalog(&self, state: &State, me: &InstanceName, is_writable: bool) {
-        let tables = Rc::new(TableSet::from_state(state, &self.tables.borrow()));
+        let tables = self.tables().updated(state);
         table_locks::apply_catalog(state, &self.tables(), &tables, is_writable);
         relocating::unblock_tables_if_stage_ended(state);
         let due = self.truncations.pending(state);

@@ -52,6 +52,17 @@ pub fn is_unsettled(table: TableId) -> bool {
     BARRIERS.with_borrow(|barriers| barriers.unsettled.contains_key(&table))
 }
 
+/// The tables that a writer without a lock cannot write.
+pub(super) fn closed_tables() -> Vec<TableId> {
+    BARRIERS.with_borrow(|it| {
+        let locked = it.open.locks.iter().filter_map(|lock| match lock.target {
+            LockTarget::Table(id) if it.open.blocks_writer(None, lock.target) => Some(id),
+            _ => None,
+        });
+        locked.chain(it.unsettled.keys().copied()).collect()
+    })
+}
+
 #[inline]
 pub(super) fn is_closed_to(writer: Option<TransactionId>, table: TableId) -> bool {
     BARRIERS

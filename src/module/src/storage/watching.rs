@@ -192,10 +192,10 @@ pub fn watch_constrained_tables(tables: &TableSet, is_master: bool) {
     let frozen = FROZEN.with_borrow_mut(|frozen| {
         // After ADD PRIMARY KEY the old space has the table's name until it is dropped. A write to it would be lost.
         frozen.retain(|id| tables.get(*id).is_none() && spaces::has_index(*id, 0).unwrap_or(true));
-        let is_locked = |id| tables.is_drafted(id) || super::table_locks::is_closed_to(None, id);
-        frozen.extend(
-            tables.iter().filter(|it| it.table.location.is_frozen || is_locked(it.table.id)).map(|it| it.table.id),
-        );
+        let is_frozen =
+            |id: &TableId| tables.is_drafted(*id) || tables.get(*id).is_some_and(|it| it.table.location.is_frozen);
+        let closed = tables.guarded.iter().copied().filter(is_frozen).chain(super::table_locks::closed_tables());
+        frozen.extend(closed.filter(|id| tables.get(*id).is_some()));
         frozen.clone()
     });
     let is_wanted = |id: TableId| {
@@ -207,8 +207,8 @@ pub fn watch_constrained_tables(tables: &TableSet, is_master: bool) {
     };
     CONSTRAINED.with_borrow_mut(|watched| {
         watched.extract_if(|table| !is_wanted(*table)).for_each(release_trigger);
-        let known = tables.iter().map(|it| it.table.id).chain(frozen.iter().copied());
-        let wanted: HashSet<_> = known.filter(|id| is_wanted(*id) && !watched.contains(id)).collect();
+        let known = tables.guarded.iter().chain(&frozen).copied();
+        let wanted: HashSet<_> = known.filter(|id| !watched.contains(id) && is_wanted(*id)).collect();
         // A space that does not exist yet is tried again after it is created.
         watched.extend(wanted.into_iter().filter(|table| acquire_trigger(*table).is_ok()));
     });

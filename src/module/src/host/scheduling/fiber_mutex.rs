@@ -24,6 +24,13 @@ impl FiberMutex {
         self.busy.get()
     }
 
+    /// Waits until no work is running, or until a condition holds that other work sets when it begins.
+    ///
+    /// Errors: `Cancelled`.
+    pub fn await_idle_or(&self, holds: impl Fn() -> bool) -> Result<()> {
+        self.idle.wait_until(Deadline::NEVER, self.name, || (!self.busy.get() || holds()).then_some(()))
+    }
+
     /// Runs `work` when no other is running.
     ///
     /// Errors: `Timeout` and `Cancelled` before `work` began; `Internal` when it panicked; the errors of `work`.

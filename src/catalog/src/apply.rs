@@ -103,8 +103,9 @@ impl State {
         let before = self.transactions.drafts().next().map(|_| (self.schema.arc(), self.access.arc()));
         let applied = self.within(entry.database, |state| {
             state.check_guard(entry)?;
-            state.check_table_locks(entry)?;
-            state.apply_op(index, &entry.op)
+            state.apply_in_turn(&entry.op, |state| {
+                state.check_table_locks(entry).and_then(|()| state.apply_op(index, &entry.op))
+            })
         });
         match applied {
             Ok(mut changes) => {

@@ -11,6 +11,7 @@ pub(crate) mod comments;
 mod constraint_names;
 pub mod extensions;
 pub(crate) mod foreign_keys;
+mod history;
 mod namespaces;
 mod old_rules;
 pub mod owned_sequences;
@@ -40,7 +41,6 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::mem::swap;
 use std::sync::Arc;
 
 /// Counts schema changes; never reused.
@@ -51,8 +51,6 @@ pub const TABLE_ID_FIRST: TableId = 1024;
 pub const TABLES_MAX: usize = 10_000;
 /// Tarantool's limit of 128 indexes, without the primary one.
 pub const INDEX_ID_MAX: u32 = 127;
-/// The number of past changes whose outcomes are remembered.
-const FINISHED_MAX: usize = 32;
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
 /// The timeout of a change that its statement aborts. It runs for as long as all masters work on it. Since format 18.
 pub const UNTIL_CANCELLED: u64 = u64::MAX;
@@ -106,6 +104,9 @@ pub struct Schema {
     /// The change that last truncated each table. A master truncates the table if its own record is older.
     pub truncated: BTreeMap<TableId, SchemaChangeId>,
     id_last: SchemaChangeId,
+    /// The last change that was overtaken, and the last one that has overtaken any. Since format 18.
+    #[serde(default, skip_serializing_if = "crate::op::is_default")]
+    overtaken: (SchemaChangeId, SchemaChangeId),
     pub(crate) table_id_last: TableId,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) routine_id_last: RoutineId,
@@ -134,6 +135,7 @@ impl Default for Schema {
             prepared: BTreeMap::new(),
             truncated: BTreeMap::new(),
             id_last: 0,
+            overtaken: (0, 0),
             table_id_last: TABLE_ID_FIRST - 1,
             routine_id_last: 0,
             index_id_last: BTreeMap::new(),
@@ -169,11 +171,6 @@ impl Schema {
         (TABLE_ID_FIRST..=self.table_id_last).contains(&id)
     }
 
-    /// The id of the last finished change; 0 before the first.
-    pub fn last_finished_change_id(&self) -> SchemaChangeId {
-        self.finished.keys().last().copied().unwrap_or(0)
-    }
-
     /// Returns the table if it can be changed now: it is a user table, operable and not being relocated.
     pub(crate) fn changeable_table(&self, name: &str) -> Result<&Shared<Table>> {
         let table = self.table(name)?;
@@ -196,48 +193,6 @@ impl Schema {
         let candidates = (0..INDEX_ID_MAX).map(|step| (last + step) % INDEX_ID_MAX + 1);
         let free = |id: &u32| table.indexes.iter().all(|index| index.id != *id);
         candidates.into_iter().find(free).ok_or_else(too_many_indexes)
-    }
-
-    /// Gives an id to the change that the log entry `index` prepares.
-    pub(crate) fn next_change_id(&mut self, index: u64) -> SchemaChangeId {
-        self.id_last += 1;
-        self.prepared.insert(index, self.id_last);
-        while self.prepared.len() > FINISHED_MAX {
-            self.prepared.pop_first();
-        }
-        self.id_last
-    }
-
-    /// Takes the pending change, and the record of the finished ones, from another schema.
-    pub(crate) fn copy_history_from(&mut self, other: &Schema) {
-        (self.pending, self.id_last) = (other.pending.clone(), other.id_last);
-        (self.finished, self.prepared) = (other.finished.clone(), other.prepared.clone());
-    }
-
-    /// Exchanges the fields that all databases share.
-    pub(crate) fn swap_cluster_fields(&mut self, other: &mut Schema) {
-        swap(&mut self.version, &mut other.version);
-        swap(&mut self.pending, &mut other.pending);
-        swap(&mut self.finished, &mut other.finished);
-        swap(&mut self.prepared, &mut other.prepared);
-        swap(&mut self.truncated, &mut other.truncated);
-        swap(&mut self.id_last, &mut other.id_last);
-        swap(&mut self.table_id_last, &mut other.table_id_last);
-    }
-
-    pub(crate) fn finish(&mut self, id: SchemaChangeId, reason: Option<String>) {
-        self.pending = None;
-        self.finished.insert(id, reason);
-        while self.finished.len() > FINISHED_MAX {
-            self.finished.pop_first();
-        }
-    }
-
-    /// Counts an edit of the tables as a finished change, so that the masters bring their spaces in line with it.
-    pub(crate) fn record_instant_change(&mut self, version: u64) {
-        self.id_last += 1;
-        self.version = version;
-        self.finish(self.id_last, None);
     }
 
     /// Removes all schema objects, and records that as one finished change. Their ids are not reused.

@@ -80,6 +80,12 @@ impl State {
         self.transactions.drafts().flat_map(|(_, draft)| &draft.steps).flat_map(|step| &step.spaces)
     }
 
+    /// Whether a table of the current database, or of a draft in it, has given this name to its space.
+    pub(super) fn has_space_named(&self, name: &str) -> bool {
+        self.schema.tables.contains_key(name)
+            || self.spaces_of_drafts().any(|it| it.name == name && it.location.database == self.database())
+    }
+
     /// The spaces that drafts and the pending change create or extend.
     pub fn uncommitted_spaces(&self) -> Vec<TableId> {
         let work = self.pending_table_work();

@@ -6,6 +6,7 @@
 mod draft;
 mod locks;
 mod online;
+mod overtaking;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,7 @@ mod tests;
 pub use draft::{Draft, is_draft_version};
 pub use locks::Lock;
 pub use online::ChangeStages;
+pub use overtaking::{QueuedChange, is_temporary_change};
 pub use step::{DraftChange, PlannedStep, Step, StepRequest};
 
 use crate::apply::{Change, Changes, conflict};
@@ -260,6 +262,6 @@ impl State {
 
     /// A number that grows whenever masters must bring their spaces in line with the catalog.
     pub fn spaces_version(&self) -> u64 {
-        self.schema.last_finished_change_id() + self.transactions.drafts_ended
+        self.schema.finished_count() + self.transactions.drafts_ended
     }
 }

@@ -26,7 +26,7 @@ pub struct ChangeStages {
 impl State {
     /// Tries a change on a copy of the state. Errors: those of the change.
     pub fn stages_of(&self, by: RoleId, change: &SchemaChange) -> Result<ChangeStages> {
-        let mut state = self.clone();
+        let mut state = self.with_pending_set_aside();
         state.schema_prepare(self.index + 1, by, change, 0, self.version + 1)?;
         let (pending, work) = (state.schema.clone(), state.pending_table_work().into_owned());
         if let Some(change) = &pending.pending {

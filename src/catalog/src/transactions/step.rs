@@ -20,6 +20,7 @@ use model::{
     TransactionId, sqlstate,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// These bound the time of a replay, which does not yield.
 const STEPS_MAX: usize = 10_000;
@@ -149,6 +150,10 @@ impl State {
     /// Errors: those of the change; `InvalidStatement` if it changes a global table; `LimitExceeded`.
     pub fn plan_step(&self, id: TransactionId, command: u32, request: &StepRequest) -> Result<PlannedStep> {
         self.check_room_for_step(id)?;
+        self.with_pending_set_aside().plan_next_step(id, command, request)
+    }
+
+    fn plan_next_step(&self, id: TransactionId, command: u32, request: &StepRequest) -> Result<PlannedStep> {
         let (before, version) = (self.view(id), self.version + 1);
         if let DraftChange::Schema(change) = &request.change {
             before.schema.check_batch(change)?;
@@ -208,17 +213,15 @@ impl State {
         parts: &[PendingChange],
         written: &[TableId],
     ) -> Result<Vec<PendingTableWork>> {
-        let (spaces, mut id_last, mut all) = (self.spaces(), after.schema.table_id_last, Vec::new());
-        for table in after.schema.tables.values() {
+        let is_touched = |table: &&Shared<Table>| table.version == self.version + 1 || is_truncated(parts, table.id);
+        let tables: Vec<_> = after.schema.tables.values().filter(is_touched).collect();
+        let touched: BTreeSet<_> = tables.iter().map(|table| table.id).collect();
+        let (spaces, mut id_last, mut all) =
+            (self.spaces_among(|id| touched.contains(&id)), after.schema.table_id_last, Vec::new());
+        for table in tables {
             let is_emptied = is_truncated(parts, table.id);
-            if table.version != self.version + 1 && !is_emptied {
-                continue;
-            }
             let Some((old, space)) = before.schema.table_by_id(table.id).zip(spaces.get(&table.id)) else {
-                all.push(interim::work_for_new_table(
-                    table,
-                    spaces.values().any(|it| (it.location.database, &it.name) == (self.database(), &table.name)),
-                ));
+                all.push(interim::work_for_new_table(table, self.has_space_named(&table.name)));
                 continue;
             };
             match work_in_place(space, old, table, written.contains(&table.id)).filter(|_| !is_emptied) {
@@ -264,6 +267,16 @@ impl State {
         if !planned.missing_locks.is_empty() || !self.blockers_of_step(id, &planned).is_empty() {
             return Err(busy_error());
         }
+        self.begin_step(id, request, planned, version)
+    }
+
+    pub(super) fn begin_step(
+        &mut self,
+        id: TransactionId,
+        request: &StepRequest,
+        planned: PlannedStep,
+        version: u64,
+    ) -> Changes {
         // The ids are used up even if the transaction is rolled back.
         let has_new_role = planned.after.access.id_last != self.access.id_last;
         self.set_last_ids(planned.after.last_ids());

@@ -2,9 +2,11 @@
 
 use super::propose::with_cas_guard;
 use super::schema_change::{await_outcome, check, propose_prepare};
+use super::turn::Turn;
 use crate::host::Deadline;
 use crate::node::{self, Node};
 use catalog::schema::UNTIL_CANCELLED;
+use catalog::transactions::QueuedChange;
 use catalog::{CasGuard, Op, SchemaChangeId, State};
 use model::{Code, Error, Result, RoleId, SchemaChange};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -64,11 +66,12 @@ impl CancellableChange {
         escort: Option<&dyn ChangeEscort>,
         deadline: Deadline,
     ) -> Result<()> {
+        let turn = Turn::new(node::propose::current_database(), QueuedChange::Online { by, change });
         let (index, id) = loop {
-            if escort.is_some() && node.state().schema.pending.is_some() {
+            if escort.is_some() && !turn.has_come(&node.state()) {
                 return Err(catalog::transactions::busy_error());
             }
-            self.wait_for(node, deadline, "another schema change to end", |state| state.schema.pending.is_none())?;
+            self.wait_for(node, deadline, "another schema change to end", |state| turn.has_come(state))?;
             // Nothing would abort a change whose proposal has timed out.
             let until = deadline.max(Deadline::after_ms(UNDO_MS));
             match propose_prepare(

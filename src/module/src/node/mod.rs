@@ -14,6 +14,7 @@ pub mod raft;
 pub mod schema_change;
 pub mod stopping_peers;
 pub mod table_exists;
+pub mod turn;
 
 use crate::host::concurrently::{self, Task};
 use crate::host::{Deadline, Event, FiberMutex, WorkSignal, endpoint};

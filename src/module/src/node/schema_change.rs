@@ -1,10 +1,12 @@
 //! Runs a schema change for its caller: proposes it, waits for the governor to carry it out, and returns once every
 //! online instance has applied it.
 
+use super::turn::Turn;
 use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, failpoint};
 use crate::net::CallError;
 use crate::node::{self, Node, Recipient, propose};
+use catalog::transactions::{QueuedChange, is_temporary_change};
 use catalog::{CasGuard, Instance, Op, SchemaChangeId, Setting};
 use model::msgpack::{Reader, write_array_len, write_double, write_uint};
 use model::{Code, Engine, Error, InstanceName, Result, RoleId, SchemaChange, Table};
@@ -81,11 +83,12 @@ pub(super) fn await_outcome(
             .with_hint("it will be finished or undone everywhere; check the table again shortly"));
     };
     failpoint::trigger("schema.finished");
+    let needs_spaces = is_batch || node.state().schema.may_have_overtaken(id);
     let everywhere = ClusterWait {
-        rpc: if is_batch { SCHEMA_APPLIED_RPC } else { CATCH_UP_RPC },
+        rpc: if needs_spaces { SCHEMA_APPLIED_RPC } else { CATCH_UP_RPC },
         what: "the schema change",
         includes: Instance::is_online,
-        local: if is_batch { wait_reconciled } else { wait_applied },
+        local: if needs_spaces { wait_reconciled } else { wait_applied },
     };
     let everywhere = wait_everywhere(node, &everywhere, finished_at.max(index), deadline);
     match reason {
@@ -141,8 +144,10 @@ fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) ->
             Ok(prepared) => return Ok(prepared),
             // Another change is in progress; its own timeout limits the wait.
             Err(error) if error.code == Code::Conflict && error != catalog::transactions::lost_error() => {
+                let turn = Turn::new(propose::current_database(), QueuedChange::Online { by, change: &change });
                 node.wait_for(deadline, "another schema change to end", |state| {
-                    state.schema.pending.is_none().then_some(())
+                    (state.schema.pending.is_none() || is_temporary_change(&change) && turn.has_come(state))
+                        .then_some(())
                 })?;
             }
             Err(error) => return Err(error),

@@ -193,8 +193,7 @@ impl<'a> MigrationRunner<'a> {
         let has_run = match receipt {
             Some(MigrationStepRecord::Prepared(id)) => {
                 self.node.wait_for(Deadline::NEVER, "a schema change", |state| {
-                    let is_over = state.schema.last_finished_change_id() >= id;
-                    is_over.then(|| state.schema.finished.get(&id) == Some(&None))
+                    state.schema.is_finished(id).then(|| state.schema.finished.get(&id) == Some(&None))
                 })?
             }
             Some(MigrationStepRecord::Rows(index)) => are_written(self.role, index)?,

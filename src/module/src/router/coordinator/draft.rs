@@ -4,9 +4,10 @@ use super::StatementScope;
 use super::table_locks::{Waiting, owner_of};
 use crate::access;
 use crate::host::{Deadline, failpoint};
+use crate::node::turn::Turn;
 use crate::node::{self, schema_change};
 use catalog::State;
-use catalog::transactions::{Action, DraftChange, StepRequest};
+use catalog::transactions::{Action, DraftChange, QueuedChange, StepRequest};
 use model::table_lock::{LockTarget, TableLockMode};
 use model::{Code, Error, Result, RoleId, SchemaChange, TransactionId};
 use postgres::session::ClientSession;
@@ -93,12 +94,10 @@ impl StatementScope {
         deadline: Deadline,
     ) -> Result<()> {
         let (node, id) = (node::get()?, self.transaction.current_id());
+        let turn = Turn::new(request.database, QueuedChange::Step { id, request });
         loop {
+            self.await_turn(&turn, deadline)?;
             let state = node.state().in_database(request.database);
-            if state.schema.pending.is_some() {
-                self.await_pending_change(deadline)?;
-                continue;
-            }
             let now = state.view(id);
             if matches!(&request.change, DraftChange::Schema(change) if !has_same_tables(change, view, &now)) {
                 return Err(outdated_error());
@@ -125,6 +124,9 @@ impl StatementScope {
         if let Some(change) = node.state().schema.prepared.get(&index).copied() {
             let reason = node.wait_for(deadline, "the schema change", |it| it.schema.finished.get(&change).cloned())?;
             reason.map_or(Ok(()), |reason| Err(model::abort_reason::to_error(&reason)))?;
+            if node.state().schema.may_have_overtaken(change) {
+                schema_change::await_spaces(node, deadline).map_err(|error| self.fail_if_unknown(error))?;
+            }
         }
         schema_change::await_catalog(node, deadline).map_err(|error| self.fail_if_unknown(error))?;
         self.check()

@@ -11,8 +11,9 @@ use super::change_plan::{ChangePlan, Locks, Span};
 use super::messages::{self, Holder};
 use super::{Waiting, owner_of};
 use crate::host::Deadline;
+use crate::node::turn::Turn;
 use crate::node::{self, cancellable_change::ChangeEscort};
-use catalog::transactions::{Action, busy_error};
+use catalog::transactions::{Action, QueuedChange, busy_error};
 use catalog::{SchemaChangeId, State};
 use model::{Code, Result, RoleId, SchemaChange};
 use postgres::session::ClientSession;
@@ -60,8 +61,9 @@ impl StatementScope {
         deadline: Deadline,
     ) -> Result<Option<ChangeLocks>> {
         let (node, waiting) = (node::get()?, Waiting::of_change(self, deadline));
+        let turn = Turn::new(compiled_for.database(), QueuedChange::Online { by, change });
         loop {
-            self.await_pending_change(deadline)?;
+            self.await_turn(&turn, deadline)?;
             let state = node.state().in_database(compiled_for.database());
             let mut plan = ChangePlan::new(&state, by, change);
             let planned = plan.clone();
@@ -73,7 +75,7 @@ impl StatementScope {
             let from = own.map_or(0, |_| self.transaction.next_command());
             let locks = ChangeLocks { client: Arc::clone(client), plan, from, deadline };
             let locked = LockedChange { statement: self, locks: &locks };
-            let is_locked = locked.lock(&waiting, &|| Ok(())).inspect_err(|_| locked.unlock())?;
+            let is_locked = locked.lock(Some(&turn), &waiting, &|| Ok(())).inspect_err(|_| locked.unlock())?;
             let now = node.state().in_database(compiled_for.database());
             let is_as_planned =
                 || has_same_tables(change, &state, &now) && ChangePlan::new(&now, by, change) == planned;
@@ -85,9 +87,9 @@ impl StatementScope {
         }
     }
 
-    /// Waits until no schema change is pending.
-    pub(in super::super) fn await_pending_change(&self, deadline: Deadline) -> Result<()> {
-        let is_over = |state: &State| state.schema.pending.is_none().then_some(());
+    /// Waits until no pending schema change is in the way.
+    pub(in super::super) fn await_turn(&self, turn: &Turn<'_>, deadline: Deadline) -> Result<()> {
+        let is_over = |state: &State| turn.has_come(state).then_some(());
         self.behind_pending_change(|| node::get()?.wait_for(deadline, "another schema change to end", is_over))
     }
 }
@@ -103,16 +105,16 @@ impl LockedChange<'_> {
     }
 
     /// Returns false if another schema change is in the way. An error of `check` ends the wait.
-    fn lock(&self, waiting: &Waiting<'_>, check: &dyn Fn() -> Result<()>) -> Result<bool> {
+    fn lock(&self, turn: Option<&Turn<'_>>, waiting: &Waiting<'_>, check: &dyn Fn() -> Result<()>) -> Result<bool> {
         let mut patience_ms = PATIENCE_MS;
         loop {
             self.outwait_holders(waiting, check)?;
-            if !self.has_turn()? {
+            if !self.has_turn(turn)? {
                 return Ok(false);
             }
             let from = self.statement.transaction.next_command();
             match self.queue(waiting, check, Deadline::after_ms(patience_ms)) {
-                Ok(true) => return self.has_turn(),
+                Ok(true) => return self.has_turn(turn),
                 Err(error) if error.code != Code::Deadlock => return Err(error),
                 _ => waiting.unlist(),
             }
@@ -121,10 +123,16 @@ impl LockedChange<'_> {
         }
     }
 
-    /// Whether no other change is pending, after a short wait for that.
-    fn has_turn(&self) -> Result<bool> {
+    /// Whether no other change is in the way, after a short wait for that. `turn` is None once it has begun.
+    fn has_turn(&self, turn: Option<&Turn<'_>>) -> Result<bool> {
         let id = self.statement.transaction.current_id();
-        let is_free = |it: &State| (it.schema.pending.is_none() || it.holder_of_commit() == Some(id)).then_some(());
+        let is_free = |it: &State| {
+            turn.map_or_else(
+                || it.schema.pending.is_none() || it.holder_of_commit() == Some(id),
+                |turn| turn.has_come(it),
+            )
+            .then_some(())
+        };
         Ok(node::get()?.wait_for(Deadline::after_ms(SHORT_CHANGE_MS), "another schema change", is_free).is_ok())
     }
 
@@ -200,7 +208,7 @@ impl ChangeEscort for LockedChange<'_> {
                 (it.is_held_change_built() || check_pending().is_err()).then_some(())
             })?;
             match check_pending()
-                .and_then(|()| self.lock(&Waiting::of_change(self.statement, *deadline), &check_pending))
+                .and_then(|()| self.lock(None, &Waiting::of_change(self.statement, *deadline), &check_pending))
             {
                 _ if is_over(&node.state()) => break,
                 locked => locked.and_then(|_| self.propose(Action::AllowCommit))?,

@@ -1,0 +1,80 @@
+//! The ids and the outcomes of recent schema changes, which belong to the cluster and not to a database.
+
+use super::{PendingChange, Schema, SchemaChangeId};
+use std::mem::swap;
+
+/// The number of past changes whose outcomes are remembered.
+const FINISHED_MAX: usize = 32;
+
+impl Schema {
+    /// The id of the last finished change; 0 before the first.
+    pub fn last_finished_change_id(&self) -> SchemaChangeId {
+        self.finished.keys().last().copied().unwrap_or(0)
+    }
+
+    /// Gives an id to the change that the log entry `index` prepares.
+    pub(crate) fn next_change_id(&mut self, index: u64) -> SchemaChangeId {
+        self.id_last += 1;
+        self.prepared.insert(index, self.id_last);
+        while self.prepared.len() > FINISHED_MAX {
+            self.prepared.pop_first();
+        }
+        self.id_last
+    }
+
+    /// Takes the pending change, and the record of the finished ones, from another schema.
+    pub(crate) fn copy_history_from(&mut self, other: &Schema) {
+        (self.pending, self.id_last, self.overtaken) = (other.pending.clone(), other.id_last, other.overtaken);
+        (self.finished, self.prepared) = (other.finished.clone(), other.prepared.clone());
+    }
+
+    /// Exchanges the fields that all databases share.
+    pub(crate) fn swap_cluster_fields(&mut self, other: &mut Schema) {
+        swap(&mut self.version, &mut other.version);
+        swap(&mut self.pending, &mut other.pending);
+        swap(&mut self.finished, &mut other.finished);
+        swap(&mut self.prepared, &mut other.prepared);
+        swap(&mut self.truncated, &mut other.truncated);
+        swap(&mut self.overtaken, &mut other.overtaken);
+        swap(&mut self.id_last, &mut other.id_last);
+        swap(&mut self.table_id_last, &mut other.table_id_last);
+    }
+
+    pub(crate) fn finish(&mut self, id: SchemaChangeId, reason: Option<String>) {
+        self.pending = None;
+        self.finished.insert(id, reason);
+        // An overtaken change has a low id, but has finished late.
+        while self.finished.len() > FINISHED_MAX
+            && let Some(oldest) = self.finished.keys().copied().find(|id| *id != self.overtaken.0)
+        {
+            self.finished.remove(&oldest);
+        }
+    }
+
+    /// Counts an edit of the tables as a finished change, so that the masters bring their spaces in line with it.
+    pub(crate) fn record_instant_change(&mut self, version: u64) {
+        self.id_last += 1;
+        self.version = version;
+        self.finish(self.id_last, None);
+    }
+
+    /// Makes a change the pending one again, after another has overtaken it.
+    pub(crate) fn resume(&mut self, pending: PendingChange) {
+        (self.overtaken, self.pending) = ((pending.id, self.id_last), Some(pending));
+    }
+
+    /// Whether a change may have been committed before the masters had its spaces.
+    pub fn may_have_overtaken(&self, id: SchemaChangeId) -> bool {
+        id <= self.overtaken.1
+    }
+
+    /// Whether a change that was prepared is committed or aborted.
+    pub fn is_finished(&self, id: SchemaChangeId) -> bool {
+        id <= self.last_finished_change_id() && self.pending.as_ref().is_none_or(|pending| pending.id != id)
+    }
+
+    pub(crate) fn finished_count(&self) -> u64 {
+        let last = self.last_finished_change_id();
+        last - u64::from(self.pending.as_ref().is_some_and(|pending| pending.id < last))
+    }
+}

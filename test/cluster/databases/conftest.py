@@ -4,6 +4,7 @@ import contextlib
 
 import pytest
 
+from databases.shop import log_in
 from harness import pg
 from migrations.sessions import wait_nothing_left
 
@@ -34,6 +35,6 @@ def connect(cluster, admin):
     with contextlib.ExitStack() as stack:
 
         def open_session(database, user="admin", at=1):
-            return stack.enter_context(contextlib.closing(pg.connect(cluster[at], dbname=database, user=user)))
+            return stack.enter_context(contextlib.closing(log_in(cluster[at], database, user)))
 
         yield open_session

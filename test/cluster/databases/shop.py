@@ -3,8 +3,8 @@
 import subprocess
 
 from harness import pg
-from harness.instance import PASSWORD
 
+PASSWORD = "long enough"
 USERS = f"CREATE USER ann PASSWORD '{PASSWORD}' CREATEDB; CREATE USER bob PASSWORD '{PASSWORD}'"
 SCHEMA = """
     CREATE SCHEMA sales; CREATE TYPE mood AS ENUM ('ok', 'm{n}'); CREATE DOMAIN small AS int CHECK (VALUE < {n}000);
@@ -13,14 +13,18 @@ SCHEMA = """
     CREATE TABLE sales.line (id int GENERATED ALWAYS AS IDENTITY, item int REFERENCES item ON DELETE CASCADE, tag int);
     CREATE TABLE archive (id int PRIMARY KEY DEFAULT nextval('ticket')) USING vinyl;
     CREATE INDEX ON item (lower(name)); COMMENT ON TABLE item IS 'of {n}'; COMMENT ON SEQUENCE ticket IS 'of {n}';
-    CREATE VIEW cheap AS SELECT id FROM item WHERE price < {n} + 5;
     CREATE FUNCTION fee() RETURNS int LANGUAGE plpgsql AS $$ BEGIN FOR i IN 1..2 LOOP END LOOP; RETURN {n}; END $$;
     CREATE FUNCTION tag() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.tag := fee(); RETURN NEW; END $$;
     CREATE TRIGGER tag BEFORE INSERT ON sales.line FOR EACH ROW EXECUTE FUNCTION tag();
     CREATE PROCEDURE raise_price(k int) LANGUAGE sql AS $$ UPDATE item SET price = price + {n} WHERE id = k $$;
     INSERT INTO item (name, price) SELECT 'N' || g, g * {n} FROM generate_series(1, 50) g ORDER BY g;
     INSERT INTO sales.line (item) SELECT id FROM item ORDER BY id; INSERT INTO archive DEFAULT VALUES;
-    ALTER TABLE sales.line ADD PRIMARY KEY (id); ALTER TABLE item DROP gone, ADD stock int NOT NULL DEFAULT {n}"""
+    ALTER TABLE sales.line ADD PRIMARY KEY (id); ALTER TABLE item DROP gone, ADD stock int NOT NULL DEFAULT {n};
+    CREATE VIEW cheap AS SELECT id FROM item WHERE price < {n} + 5"""
+
+
+def log_in(instance, database, user):
+    return pg.connect(instance, dbname=database, user=user, **({} if user == "admin" else {"password": PASSWORD}))
 
 
 def rows(connection, text):

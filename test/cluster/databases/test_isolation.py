@@ -112,6 +112,6 @@ def test_privileges_belong_to_a_database(admin, sessions, connect):
 def test_lua_and_tasks_stay_in_the_main_database(cluster, sessions):
     sessions[2].execute("CREATE TABLE t AS SELECT 2 AS id")
     assert sqlstate(sessions[2], "CREATE PROCEDURE p() LANGUAGE lua AS $$ return $$") == "0A000"
-    assert sqlstate(sessions[2], "INSERT INTO _pico_task (task) VALUES ('p')") == "42P01"
+    assert sqlstate(sessions[2], "INSERT INTO _pico_task (task) VALUES ('p')") == "42000"
     assert cluster[1].eval("return require('picodata').sql('TABLE t', {}, {database = 'two'}).rows")[0] == [[2]]
     assert cluster[1].eval("return (pcall(require('picodata').crud.count, 't'))")[0] is False

@@ -1,6 +1,6 @@
 """PostgreSQL's programs, backups and our command work with several databases."""
 
-from databases.shop import SCHEMA, USERS, dump, rows, run
+from databases.shop import SCHEMA, USERS, dump, log_in, rows, run
 from harness import backups, cli, pg
 
 
@@ -8,7 +8,7 @@ def fill(cluster, admin):
     admin.execute(USERS)
     for n, name in [(2, "two"), (3, "three")]:
         run(cluster[0], "createdb", "--owner", "ann", "-E", "UTF8", name, f"number {n}")
-        with pg.connect(cluster[1], dbname=name, user="ann") as db:
+        with log_in(cluster[1], name, "ann") as db:
             db.execute(SCHEMA.format(n=n))
             db.execute(f"GRANT SELECT ON item TO bob; ALTER DATABASE {name} SET lock_timeout = {n}000")
 
@@ -22,9 +22,9 @@ def test_pg_dumpall_brings_dropped_databases_back(cluster, admin):
         run(cluster[3], "dropdb", name)
     assert "two" not in run(cluster[0], "psql", "-Xl")
     admin.execute("DROP USER ann, bob")
-    errors = [line for line in pg.psql(cluster[0], input=script).stderr.splitlines() if "ERROR" in line]
-    # As on PostgreSQL, the script also has the roles and the database that a new cluster begins with.
-    assert [line for line in errors if "exists" not in line] == []
+    failed = [line for line in pg.psql(cluster[0], "-b", input=script).stderr.splitlines() if "STATEMENT:" in line]
+    # The script also has the roles and the database that a new cluster begins with.
+    assert {line.split()[3].rstrip(";") for line in failed} == {"admin", "pico_operator", admin.info.dbname}
     assert [dump(cluster[0], name, "--create") for name in ("two", "three")] == before
     assert rows(admin, "SELECT rolcreatedb FROM pg_roles WHERE rolname = 'ann'") == [(True,)]
 

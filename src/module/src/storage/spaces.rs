@@ -4,6 +4,7 @@
 //! Space ids are table ids, index ids those of the catalog. A sharded table's first field is the bucket.
 
 use super::{index_build, truncation};
+use crate::host::space::DATABASE_PREFIX;
 use crate::host::{IteratorKind, Space, Transaction, local_writes};
 use crate::local::box_cfg;
 use crate::node::names::BUCKET_FIELD;
@@ -231,10 +232,13 @@ pub fn put_index(row: &[u8]) -> Result<()> {
     if INDEX.get(0, &key(&[table, index]))?.is_some() { Ok(()) } else { local_writes::run(INDEX, put) }
 }
 
-/// Outside the main database, the name of a space has a prefix that no table can have.
 fn space_name(table: &Table) -> Cow<'_, str> {
     let database = table.location.database;
-    if database.is_main() { Cow::from(&table.name) } else { format!("_pico_db{}.{}", database.0, table.name).into() }
+    if database.is_main() {
+        Cow::from(&table.name)
+    } else {
+        format!("{DATABASE_PREFIX}{}.{}", database.0, table.name).into()
+    }
 }
 
 /// Renames existing spaces after their tables. A name that Tarantool rejects does not stop the other renames.

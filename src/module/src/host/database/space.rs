@@ -14,6 +14,9 @@ use std::ffi::{c_char, c_int, c_void};
 use std::ptr::null_mut;
 use tarantool::ffi::tarantool::{self as ffi, BoxTuple};
 
+/// Outside the main database, a space is named by this, the id of the database, a period and the name of its table.
+pub const DATABASE_PREFIX: &str = "_pico_db";
+
 /// The order and bounds of an iteration, by Tarantool's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i32)]

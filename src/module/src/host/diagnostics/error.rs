@@ -1,6 +1,7 @@
 //! Error conversion between picodata and Tarantool. Our errors are raised through Tarantool's diagnostics area with
 //! their own codes; Tarantool's codes are mapped to ours.
 
+use crate::host::space::DATABASE_PREFIX;
 use model::{Code, Error, sqlstate};
 use std::cell::RefCell;
 use std::ffi::{CStr, c_int};
@@ -94,7 +95,7 @@ pub fn from_wire(number: u32, message: &str) -> Error {
         Some(code) => Error::from_text(code, message),
         None => {
             // The rest of the message names a Tarantool option that picodata does not expose.
-            let message = message.split(" Check '").next().unwrap_or(message);
+            let message = without_database_prefix(message.split(" Check '").next().unwrap_or(message));
             let error = Error { hint: hint_for(number).map(str::to_owned), ..Error::new(map_code(number), message) };
             match number {
                 WAL_IO | ROLLED_BACK => error.with_sqlstate(sqlstate::DISK_FULL),
@@ -103,6 +104,15 @@ pub fn from_wire(number: u32, message: &str) -> Error {
             }
         }
     }
+}
+
+/// Makes a message that names a space name its table.
+fn without_database_prefix(message: &str) -> String {
+    let stripped = ["space '", "space \""].into_iter().find_map(|opening| {
+        let (before, rest) = message.split_once(&format!("{opening}{DATABASE_PREFIX}"))?;
+        Some(format!("{before}{opening}{}", rest.split_once('.')?.1))
+    });
+    stripped.unwrap_or_else(|| message.to_owned())
 }
 
 /// Returns a hint for the Tarantool errors that an operator is likely to meet.

@@ -1,7 +1,11 @@
 """DISABLE TRIGGER ALL turns off a table's end of its foreign keys."""
 
+import functools
+import subprocess
+
 import pytest
 
+from harness import pg
 from migrations.sessions import connect, sqlstate
 from migrations.side_by_side import compare, in_both_modes
 
@@ -78,3 +82,15 @@ def test_only_a_superuser_switches_foreign_keys(cluster, sessions):
         assert sqlstate(ann, "INSERT INTO u VALUES (30, 30)") == "23503"
         db.execute("ALTER TABLE u DISABLE TRIGGER ALL")
         assert sqlstate(ann, "ALTER TABLE u ENABLE TRIGGER ALL") == "42501"
+
+
+def test_a_dump_of_rows_restores_tables_that_reference_each_other(cluster, sessions):
+    db = sessions[0]
+    db.execute("ALTER TABLE u ADD FOREIGN KEY (v) REFERENCES t; ALTER TABLE t ADD FOREIGN KEY (v) REFERENCES u")
+    run = functools.partial(subprocess.run, env=pg.environment(cluster[0]), stdout=subprocess.PIPE, check=True)
+    archive = run(["pg_dump", "-Fc", "--table", "t|u"]).stdout
+    for options in [], ["--single-transaction"]:
+        db.execute("TRUNCATE t, u")
+        run(["pg_restore", "-d", db.info.dbname, "--data-only", "--disable-triggers", *options], input=archive)
+        assert db.execute("SELECT count(*) FROM t JOIN u USING (v)").fetchall() == [(20,)]
+        assert sqlstate(db, "DELETE FROM t") == "23503"

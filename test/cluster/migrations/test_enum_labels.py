@@ -1,5 +1,8 @@
 """RENAME VALUE changes a label wherever it is a value of its enum, and nowhere else."""
 
+import concurrent.futures
+import itertools
+
 import pytest
 
 from harness import pg
@@ -103,3 +106,19 @@ def test_the_owner_of_an_enum_needs_no_privilege_on_its_tables(cluster, db):
 def test_what_cannot_follow_the_label_refuses_its_rename(db, rest):
     db.execute(f"CREATE TABLE w (id INT PRIMARY KEY, s e {rest}")
     assert sqlstate(db, "ALTER TYPE e RENAME VALUE 'a' TO 'c'") == "0A000"
+
+
+def test_no_concurrent_write_keeps_an_old_label(db, sessions):
+    db.execute("ALTER TABLE t ADD s e DEFAULT 'a'")
+
+    def rename():
+        for old, new in itertools.pairwise("acdefg"):
+            db.execute(f"ALTER TYPE e RENAME VALUE '{old}' TO '{new}'")
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        renamed, count = pool.submit(rename), 20
+        while not renamed.done():
+            count += 1
+            sessions[1].execute("INSERT INTO t VALUES (%s)", [count])
+        renamed.result()
+    assert db.execute("SELECT s::text, count(*) FROM t GROUP BY 1").fetchall() == [("g", count)]

@@ -199,3 +199,13 @@ def test_writes_beside_conversions_are_kept_and_leave_no_orphans(sessions):
         converted.result()
     for table in "tu":
         assert db.execute(f"TABLE {table} ORDER BY id").fetchall() == [(n, n) for n in range(last - 19, last + 1)]
+
+
+def test_rows_move_to_the_buckets_of_their_new_sharding_key(cluster, sessions):
+    db = cluster[0]
+    db.sql("CREATE TABLE w (id INT, org INT, PRIMARY KEY (id, org)) DISTRIBUTED BY (org)")
+    db.sql("INSERT INTO w SELECT * FROM t")
+    db.sql("ALTER TABLE w ALTER org TYPE TEXT")
+    db.call("crud.insert", "w", [0, "0"])
+    for id in range(21):
+        assert cluster[id % 4].call("crud.get", "w", [id, str(id)])["rows"] == [[id, str(id)]]

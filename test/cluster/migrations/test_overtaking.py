@@ -31,7 +31,9 @@ def failpoint(shared_factory):
 
 @pytest.fixture(scope="module")
 def cluster(shared_factory, failpoint):
-    return pg.start(shared_factory.cluster(4, 2, env={"PICODATA_FAILPOINTS": str(failpoint)}), tls=False).wait_balanced()
+    return pg.start(
+        shared_factory.cluster(4, 2, env={"PICODATA_FAILPOINTS": str(failpoint)}), tls=False
+    ).wait_balanced()
 
 
 @pytest.mark.parametrize(

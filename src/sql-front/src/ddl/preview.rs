@@ -104,9 +104,9 @@ fn new_value(table: &Table, derived: &BTreeMap<usize, CompiledExpression>, at: u
 fn null_if_too_long(value: Expr, ty: ColumnType) -> Option<Expr> {
     let (ColumnType::Varchar { length } | ColumnType::Char { length }) = ty else { return Some(value) };
     let uncut = cast(value.clone(), ColumnType::Text).ok()?;
-    let left = Box::new(builtin_call("length", [builtin_call("rtrim", [uncut])]));
+    let left = Box::new(builtin_call("length", [builtin_call("rtrim", [uncut.clone()])]));
     let right = Box::new(literal::expression(&Value::Integer(length.into())));
-    Some(only_if(Expr::BinaryOp { left, op: BinaryOperator::LtEq, right }, value))
+    Some(only_if(Expr::BinaryOp { left, op: BinaryOperator::LtEq, right }, uncut))
 }
 
 /// Whether this step of a compiled expression gives another result than the expression's SQL text does in a query.

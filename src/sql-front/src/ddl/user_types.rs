@@ -22,9 +22,12 @@ use sqlparser::ast::Expr;
 /// Errors: `InUse` if a stored cast names a type that is dropped or renamed; those of `labels::rename`.
 pub(super) fn user_type_change(change: &TypeChange, schema: &dyn Schema, user: String) -> Result<SchemaChange> {
     use TypeAlteration::{Rename, RenameLabel};
+    // The catalog accepts a plain rename of a label only if nothing has a copy of the enum.
+    let is_unused = |name| {
+        schema.with_change(&SchemaChange::Type(change.clone())).is_ok() && check_not_in_casts(name, schema).is_ok()
+    };
     if let TypeChange::Alter { name, alteration: RenameLabel { from, to } } = change
-        // The plain change is enough for an enum that nothing uses.
-        && schema.with_change(&SchemaChange::Type(change.clone())).and_then(|_| check_not_in_casts(name, schema)).is_err()
+        && !is_unused(name)
         && let Some(renamed) = super::labels::rename(name, Relabeling { from: from.clone(), to: to.clone() }, schema)?
     {
         return Ok(renamed);

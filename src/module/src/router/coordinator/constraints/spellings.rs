@@ -54,7 +54,8 @@ impl Relation<'_> {
                 return Ok(referenced);
             }
             let message = format!(
-                "foreign key \"{}\" does not support more than {TRAILING_SPACES_MAX} trailing spaces, unless the value is padded to {its}",
+                "foreign key \"{}\" does not support more than {TRAILING_SPACES_MAX} trailing spaces, unless the \
+                 value is padded to {its}",
                 self.key.name
             );
             Err(Error::new(Code::Unsupported, message).with_hint("remove them with rtrim"))

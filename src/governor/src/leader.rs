@@ -305,7 +305,15 @@ mod tests {
     #[test]
     fn a_schema_change_does_not_time_out_while_the_machine_is_suspended() {
         let change = SchemaChange::DropTable { table: "t".into(), cascade: false };
-        let pending = PendingChange { id: 1, change, table: 1024, index: 1, timeout_ms: 100, staging: None };
+        let pending = PendingChange {
+            id: 1,
+            change,
+            table: 1024,
+            index: 1,
+            timeout_ms: 100,
+            staging: None,
+            database: Default::default(),
+        };
         let mut schema = Schema::default();
         schema.pending = Some(pending);
         let state = State { schema: Shared::new(schema), ..State::default() };

@@ -13,6 +13,7 @@ from migrations.sessions import sqlstate
         ("CREATE INDEX CONCURRENTLY ON u (v)", True),
         ("CREATE TABLE w (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY; ALTER TABLE u ADD g INT REFERENCES w", True),
         ("DO $$ BEGIN PERFORM 1; CREATE TABLE w (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY; END $$", True),
+        ("CREATE TEMP TABLE w (id INT); DISCARD TEMP; CREATE TEMP TABLE w (id INT)", True),
         ("DROP TIER IF EXISTS cold", True),
         ("CREATE OR REPLACE PROCEDURE in_lua() LANGUAGE lua AS $$ return $$; CALL in_lua()", True),
     ],

@@ -33,7 +33,14 @@ impl Session<'_> {
         if !self.client.temporary.is_in_use() {
             return Ok(());
         }
-        self.wait(self.backend.discard_temporary_schema()).await?;
+        match self.wait(self.backend.discard_temporary_schema()).await {
+            // The transaction has schema changes, which may depend on the temporary objects.
+            Err(refusal) if refusal.sqlstate() == sqlstate::ACTIVE_SQL_TRANSACTION => {
+                self.commit_early().await?;
+                self.wait(self.backend.discard_temporary_schema()).await?;
+            }
+            result => result?,
+        }
         self.transaction.creation_marks.fill(Default::default());
         Ok(())
     }

@@ -322,12 +322,15 @@ impl Session<'_> {
     /// transaction with the same savepoints, so that its later statements are still atomic. It keeps its advisory
     /// and table locks, on which migrations rely.
     pub(super) async fn commit_before_schema_change(&mut self, sql: &SqlStatement) -> Result<()> {
-        let variables = self.variables();
-        if variables.is_read_only {
+        if self.variables().is_read_only {
             let message = format!("cannot execute {} in a read-only transaction", sql.tag.name);
             return Err(state_error(sqlstate::READ_ONLY_SQL_TRANSACTION, message));
         }
-        if !variables.allows_early_commit && (self.transaction.is_block() || self.transaction.is_open) {
+        self.commit_early().await
+    }
+
+    pub(super) async fn commit_early(&mut self) -> Result<()> {
+        if !self.variables().allows_early_commit && (self.transaction.is_block() || self.transaction.is_open) {
             return Err(schema_change_in_transaction_error());
         }
         if self.transaction.block == BlockState::None && !self.transaction.is_open {

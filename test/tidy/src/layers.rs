@@ -55,6 +55,7 @@ const LAYERS: [Layers; 5] = [
             "describe",
             "routine",
             "prepared",
+            "open_cursors",
             "rights",
             "ddl",
             "dml",

@@ -326,9 +326,8 @@ impl State {
         }
     }
 
-    /// Checks a change against the schema and fills in the ids.
-    pub(crate) fn validate_change(&self, change: &SchemaChange, version: u64) -> Result<(SchemaChange, TableId)> {
-        self.check_database_is_stored()?;
+    /// Checks a change against the objects that it depends on, and those that depend on what it changes.
+    fn check_related_objects(&self, change: &SchemaChange) -> Result<()> {
         self.schema.check_columns_not_converted(change)?;
         self.check_owned_sequences_unused(change)?;
         self.check_schema_of_new_name(change)?;
@@ -341,6 +340,13 @@ impl State {
         if self.format >= crate::op::FORMAT_7 {
             self.schema.check_functions_of_views(change)?;
         }
+        Ok(())
+    }
+
+    /// Checks a change against the schema and fills in the ids.
+    pub(crate) fn validate_change(&self, change: &SchemaChange, version: u64) -> Result<(SchemaChange, TableId)> {
+        self.check_database_is_stored()?;
+        self.check_related_objects(change)?;
         match change {
             SchemaChange::Batch { .. } => Err(Error::new(Code::InvalidStatement, "DDL batches cannot be nested")),
             SchemaChange::Database(_) => Err(model::database::in_transaction_error()),

@@ -61,6 +61,12 @@ impl<'a> Options<'a> {
         Ok(Self { given })
     }
 
+    /// Takes a map with any names, for an option that is needed before `read` may fail. Anything else has no options.
+    pub fn unchecked(map: Option<&'a [u8]>) -> Self {
+        let given = entries(map.unwrap_or(NIL)).unwrap_or_default();
+        Self { given: given.into_iter().filter(|(_, value)| *value != NIL).collect() }
+    }
+
     /// The MessagePack of an option.
     pub fn raw(&self, name: &str) -> Option<&'a [u8]> {
         self.given.iter().find(|(given, _)| *given == name).map(|(_, value)| *value)

@@ -11,6 +11,11 @@ pub trait CatalogWriter: Send + Sync {
     /// Applies a schema change; returns when every online instance has applied it.
     async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()>;
 
+    /// Like `change_schema`, for a change that undoes a step of a statement which may have ended.
+    async fn undo_schema_change(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
+        self.change_schema(change, deadline).await
+    }
+
     /// Changes users, roles or privileges as the caller; returns when every instance has applied the change.
     async fn change_access(&self, change: AccessChange, deadline: Instant) -> Result<()>;
 

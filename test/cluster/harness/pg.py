@@ -22,6 +22,8 @@ VERSION_3_0 = 3 << 16
 CANCEL_REQUEST, SSL_REQUEST, GSSENC_REQUEST = (1234 << 16 | number for number in (5678, 5679, 5680))
 # Most of the time of a login, for tests that open many connections.
 _salted_password = functools.cache(hashlib.pbkdf2_hmac)
+# Gives a session the behaviour of an upgraded cluster.
+COMMIT_BEFORE_DDL = "SET picodata.autocommit_before_ddl = on"
 P_256 = "-newkey ec -pkeyopt ec_paramgen_curve:P-256"
 
 

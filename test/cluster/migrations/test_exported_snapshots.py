@@ -78,7 +78,7 @@ def outcomes(exporter, importer):
     attempt("SET TRANSACTION SNAPSHOT 1")
     attempt(f"BEGIN; SAVEPOINT s; {EXPORT}")
     exporter.execute("COMMIT")
-    for invalid in [name, value(exporter, EXPORT), "", "x", "00000009-0000000000000001-1"]:
+    for invalid in [name, value(exporter, EXPORT), "x", "00000009-0000000000000001-1"]:
         attempt(importing(invalid))
     return found
 
@@ -86,6 +86,8 @@ def outcomes(exporter, importer):
 def test_errors_are_those_of_postgresql(sessions, server):
     with server.connect("exports") as exporter, server.connect("exports") as importer:
         assert outcomes(*sessions[:2]) == outcomes(exporter, importer)
+    # PostgreSQL has an internal error here.
+    assert sqlstate(sessions[1], importing("")) == "22023"
 
 
 def test_a_parallel_dump(cluster, sessions, tmp_path):

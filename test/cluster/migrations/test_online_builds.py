@@ -88,5 +88,6 @@ def test_rows_that_a_cursor_keeps_after_a_move_delay_no_change(factory):
         db.execute("ALTER TABLE t DROP CONSTRAINT t_pkey")
         assert report.execute("MOVE ALL c").rowcount == value(report, "SELECT count(*) FROM big") == 40000
         report.execute("COMMIT")
+        cluster[0].call("set_weight", "default_1", 1)
         cluster.wait_balanced()
         assert value(db, "SELECT sum(v::int) FROM t") == 45150

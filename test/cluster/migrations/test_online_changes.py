@@ -92,9 +92,9 @@ def test_the_writer_of_a_global_table_is_spared(sessions, change):
     migrator.execute("CREATE TABLE w (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     migrator.execute("SET lock_timeout = 50")
     writer.execute("BEGIN; INSERT INTO w VALUES (1, 1)")
-    assert sqlstate(migrator, change) == (None if "ADD x" in change else "55P03")
+    assert sqlstate(migrator, change) == "55P03"
     writer.execute("COMMIT")
-    migrator.execute(change.replace("ADD x", "ADD y"))
+    migrator.execute(change)
 
 
 def test_a_wait_can_be_stopped(sessions):

@@ -168,6 +168,7 @@ def test_a_cascade_waits_for_the_lock_of_its_table(sessions):
 @pytest.mark.parametrize("end", ["COMMIT", "ROLLBACK", None])
 def test_a_lock_outlasts_the_commit_before_a_schema_change(cluster, sessions, end):
     with pg.connect(cluster[1]) as early:
+        early.execute(pg.COMMIT_BEFORE_DDL)
         early.execute("BEGIN; LOCK t")
         query = Background(sessions[0], "SELECT sum(v) FROM t", sessions[2], "relation")
         early.execute("ALTER TABLE t ADD n SERIAL; UPDATE t SET v = 1; DO $$ BEGIN NULL; CREATE INDEX ON t (v); END $$")

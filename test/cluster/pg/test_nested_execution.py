@@ -119,6 +119,7 @@ def test_commit_needs_a_call_outside_a_transaction(conn, db):
 
 @pytest.mark.parametrize("level", ["READ COMMITTED", "SERIALIZABLE"])
 def test_a_schema_change_in_a_block_commits_first_and_keeps_savepoints(conn, other, level):
+    conn.execute(pg.COMMIT_BEFORE_DDL)
     notices, block = collect_notices(conn), ADD_CHECK.format("not_negative")
     conn.execute(f"BEGIN ISOLATION LEVEL {level}; SELECT add(1); SAVEPOINT s; SELECT add(2)")
     for _ in range(2):

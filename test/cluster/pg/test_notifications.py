@@ -2,6 +2,7 @@
 
 import asyncio
 import concurrent.futures
+import re
 
 import asyncpg
 import psycopg
@@ -149,8 +150,12 @@ class Listener:
         return self.until_done()
 
     def expect_disconnect(self, cause):
-        with pytest.raises(psycopg.OperationalError, match=f"may have missed notifications: .*{cause}"):
+        # libpq reports an error that arrives between two statements as a notice.
+        notices = []
+        self.connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        with pytest.raises(psycopg.OperationalError) as raised:
             wait_until(lambda: not self.connection.execute("SELECT 1"), "the end of the session")
+        assert re.search(f"may have missed notifications: .*{cause}", "\n".join([*notices, str(raised.value)]))
 
 
 def outcome(connection, text):

@@ -7,23 +7,24 @@ import pytest
 
 from harness import pg, wait_until
 
-
-@pytest.mark.parametrize(
-    ("statement", "first_step"),
-    [
-        ("ALTER TABLE held ADD n SERIAL", "pg_attribute WHERE attrelid = 'held'::regclass AND attname = 'n'"),
-        (
-            "CREATE TABLE copied AS SELECT pg_advisory_xact_lock(id)::text FROM held",
-            "pg_class WHERE relname = 'copied'",
-        ),
-    ],
+ADD_SERIAL = ("ALTER TABLE held ADD n SERIAL", "pg_attribute WHERE attrelid = 'held'::regclass AND attname = 'n'")
+COPY_TABLE = (
+    "CREATE TABLE copied AS SELECT pg_advisory_xact_lock(id)::text FROM held",
+    "pg_class WHERE relname = 'copied'",
 )
-def test_the_first_step_is_undone(pg_instance, statement, first_step):
+
+
+# With `auto`, the new column would wait for the holder before its first step.
+@pytest.mark.parametrize(
+    ("statement", "first_step", "setting"), [(*ADD_SERIAL, "on"), (*COPY_TABLE, "on"), (*COPY_TABLE, "auto")]
+)
+def test_the_first_step_is_undone(pg_instance, statement, first_step, setting):
     db = pg_instance
     db.sql("DROP TABLE IF EXISTS held")
     db.sql("CREATE TABLE held AS SELECT 1 AS id")
     with concurrent.futures.ThreadPoolExecutor() as threads, pg.connect(db) as client, pg.connect(db) as holder:
         holder.execute("BEGIN; UPDATE held SET id = 2; SELECT pg_advisory_xact_lock(1)")
+        client.execute(f"SET picodata.autocommit_before_ddl = {setting}")
         running = threads.submit(client.execute, statement)
         wait_until(lambda: db.sql(f"SELECT 1 FROM pg_catalog.{first_step}"), "the first step")
         # Once the second step waits, the first one has returned.

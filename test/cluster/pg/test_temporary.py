@@ -186,6 +186,7 @@ def test_like_and_select_into_make_permanent_tables_over_iproto(pg_cluster):
 
 
 def test_an_alteration_of_written_rows_commits_with_a_notice(conn):
+    conn.execute(pg.COMMIT_BEFORE_DDL)
     notices = []
     conn.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     conn.execute("BEGIN; CREATE TEMP TABLE a (id INT); ALTER TABLE a ADD v INT; INSERT INTO a VALUES (1, 1)")

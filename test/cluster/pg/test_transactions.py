@@ -137,6 +137,7 @@ def test_an_ordinary_error_never_follows_a_commit(both, other, prepare):
 
 
 def test_a_schema_change_commits_first_and_the_block_goes_on(both, other):
+    both.ours.query(pg.COMMIT_BEFORE_DDL)
     client = both.ours
     client.query(f"BEGIN; {insert(4)}; SAVEPOINT a")
     answer = summaries(client.query("CREATE TABLE made (id INT PRIMARY KEY)"))
@@ -151,6 +152,7 @@ def test_a_schema_change_commits_first_and_the_block_goes_on(both, other):
 
 @pytest.mark.parametrize(("first", "sqlstate", "kept"), [(insert(4), "40003", [4]), (ALL, "40001", [])])
 def test_a_conflict_asks_for_no_retry_once_a_schema_change_has_committed_writes(conn, other, first, sqlstate, kept):
+    conn.execute(pg.COMMIT_BEFORE_DDL)
     conn.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ; {first}; DROP TABLE IF EXISTS absent; {ALL}")
     other.execute(LOCK)
     with pytest.raises(psycopg.Error) as raised:

@@ -121,6 +121,9 @@ def run(cluster, way, path):
     connections = {instance.name: pg.connect(instance) for instance in cluster}
     for connection in connections.values():
         pg_text.register(connection.adapters)
+        # This file expects that a schema change in a routine commits, as it does over IPROTO.
+        if path.stem == "nested_execution":
+            connection.execute(pg.COMMIT_BEFORE_DDL)
     yield functools.partial(run_through_port, connections, pattern_of_effects(slt.parse(path)))
     for connection in connections.values():
         connection.close()

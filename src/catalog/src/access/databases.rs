@@ -203,9 +203,10 @@ impl State {
             return Ok(DatabaseId::MAIN);
         }
         let stored = self.access.databases().find(|it| !it.id.is_main() && it.name == name).map(|it| it.id);
-        stored
-            .or(TEMPLATE_NAMES.contains(&name).then_some(DatabaseId::EMPTY_TEMPLATE))
-            .ok_or_else(|| missing_error(name))
+        stored.or(TEMPLATE_NAMES.contains(&name).then_some(DatabaseId::EMPTY_TEMPLATE)).ok_or_else(|| {
+            let main = self.database_name(DatabaseId::MAIN);
+            missing_error(name).with_hint(format!("the main database is \"{main}\"; pg_database lists the others"))
+        })
     }
 
     /// Like `database_named`. The user's name is an alias of the main database, because clients default to it.

@@ -43,10 +43,10 @@ fn read_cursor(options: &Options<'_>, layout: &Layout) -> Result<Option<TableCur
 pub fn serve_export_rows(call: &mut Call<'_>) -> Result<()> {
     let (session, bytes) = (call.session(), call.copy_args());
     let mut args = Args::new(call.name(), &bytes)?;
-    let name = args.text("the name of a table")?;
-    let options = Options::read(args.optional()?, &[OPTIONS])?;
+    let (name, options) = (args.text("the name of a table")?, args.optional()?);
+    let route = table_route(session, name, options, Rights::SELECT)?;
+    let options = Options::read(options, &[OPTIONS])?;
     args.end()?;
-    let route = table_route(session, name, &options, Rights::SELECT)?;
     let (layout, deadline) = (Arc::clone(&route.layout), deadline_of(&options)?);
     let (columns, cursor) = (chosen_columns(&options, &layout)?, read_cursor(&options, &layout)?);
     let (exporter, is_first) = (exporter_of(&options, &layout, &columns)?, cursor.is_none());

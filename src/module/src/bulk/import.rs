@@ -91,10 +91,10 @@ fn batch_id(key: &str, user: u32, route: &TableRoute) -> Result<BatchId> {
 pub fn serve_import_rows(call: &mut Call<'_>) -> Result<()> {
     let (session, bytes) = (call.session(), call.copy_args());
     let mut args = Args::new(call.name(), &bytes)?;
-    let (name, rows) = (args.text("the name of a table")?, args.required("the rows")?);
-    let options = Options::read(args.optional()?, &[OPTIONS])?;
+    let (name, rows, options) = (args.text("the name of a table")?, args.required("the rows")?, args.optional()?);
+    let route = table_route(session, name, options, Rights::INSERT)?;
+    let options = Options::read(options, &[OPTIONS])?;
     args.end()?;
-    let route = table_route(session, name, &options, Rights::INSERT)?;
     route.layout.table.check_no_trigger_missed(Rights::INSERT)?;
     let role = access::role(session)?;
     let id_in = |option| options.short_string(option)?.map(|key| batch_id(key, session.user(), &route)).transpose();

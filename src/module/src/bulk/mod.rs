@@ -22,10 +22,12 @@ use std::rc::Rc;
 
 const TIMEOUT_DEFAULT_MS: u64 = 60_000;
 
-/// Returns the route of a table, after checking the caller's privileges on it.
+/// Returns the route of a table, after checking the caller's privileges on it. That comes before the check of the
+/// options, of which only `database` is read here.
 ///
 /// Errors: `NoSuchTable`, `AccessDenied`.
-fn table_route(session: &Session, name: &str, options: &Options<'_>, needed: Rights) -> Result<Rc<TableRoute>> {
+fn table_route(session: &Session, name: &str, map: Option<&[u8]>, needed: Rights) -> Result<Rc<TableRoute>> {
+    let options = Options::unchecked(map);
     let state = options.short_string("database")?.map(|it| databases::connect(it, session.user())).transpose()?;
     let routes = router::get()?.routes();
     let route = Rc::clone(match state.filter(|state| !state.database().is_main()) {

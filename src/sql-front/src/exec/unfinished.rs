@@ -71,6 +71,6 @@ impl Drop for UndoOnDrop {
         let (Some(workers), Some(change)) = (&self.workers, self.change.take()) else { return };
         let cluster = Arc::clone(&self.cluster);
         // A failure is not reported: the client has been told that the outcome of its statement is unknown.
-        drop(workers.spawn(async move { cluster.change_schema(change, undo_deadline()).await }));
+        drop(workers.spawn(async move { cluster.undo_schema_change(change, undo_deadline()).await }));
     }
 }

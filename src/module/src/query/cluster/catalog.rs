@@ -14,8 +14,8 @@ use crate::query::temporary;
 use crate::router::coordinator::table_locks::{ChangeLocks, LockedChange, implicit_locks, may_need_locks};
 use crate::router::sequences;
 use async_trait::async_trait;
-use catalog::CasGuard;
-use catalog::transactions::{DraftChange, busy_error};
+use catalog::transactions::{DraftChange, busy_error, lost_error};
+use catalog::{CasGuard, State};
 use model::database::{self, DatabaseChange};
 use model::{AccessChange, Code, Error, RequiredRights, Result, SchemaChange, sqlstate};
 use postgres::session::{Notice, Severity};
@@ -24,6 +24,10 @@ use sql::front::open_cursors::{forbidden_statement, needs_of_cursors};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
+
+fn is_busy(error: &Error) -> bool {
+    error.code == Code::LockNotAvailable && error.message == busy_error().message
+}
 
 impl ClusterAdapter {
     /// Runs a function that proposes a catalog change for the statement, on the tx thread.
@@ -98,7 +102,7 @@ impl ClusterAdapter {
                 Err(error) if error.code == Code::Deadlock => {
                     self.call.has_change_deadlocked.store(true, Ordering::Relaxed)
                 }
-                Err(error) if error.code == Code::LockNotAvailable && error.message == busy_error().message => {
+                Err(error) if is_busy(&error) => {
                     let (change, state) = (change.clone(), Arc::clone(&schema.state));
                     self.on_own_fiber(move |it| it.await_blockers(&change, by, &state, Deadline::at(deadline))).await?;
                 }
@@ -197,6 +201,21 @@ impl CatalogWriter for ClusterAdapter {
         }
         // The rest of the statement may use the objects that it has just created.
         self.admission.reauthorize()
+    }
+
+    /// An ended statement can take no locks, so this waits only for those in the catalog, which may still be its own.
+    async fn undo_schema_change(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
+        loop {
+            let version = bridge::on_tx(|| Ok(node::get()?.state().version)).await?;
+            match self.try_change_online(change.clone(), None, None, deadline).await {
+                Err(error) if is_busy(&error) || error == lost_error() => {
+                    let has_changed = move |state: &State| (state.version > version).then_some(());
+                    let wait = move || node::get()?.wait_for(Deadline::at(deadline), "a table lock", has_changed);
+                    bridge::on_own_fiber("pico_undo", wait).await?;
+                }
+                result => return result,
+            }
+        }
     }
 
     async fn change_database(&self, change: DatabaseChange, force: bool, deadline: Instant) -> Result<()> {

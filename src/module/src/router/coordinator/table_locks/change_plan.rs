@@ -104,5 +104,6 @@ fn mode_between(old: &Arc<Table>, new: &Arc<Table>) -> Option<TableLockMode> {
     // Deferred checks may still need a foreign key.
     let loses_key = old.constraints.foreign_keys.iter().any(|key| key.is_valid && new.foreign_key(&key.name).is_none());
     let accepts_rows = Layout::new(Arc::clone(new)).accepts_tuples_of(&Layout::new(Arc::clone(old)));
-    (refuses_older || loses_key || !accepts_rows).then_some(TableLockMode::ShareRowExclusive)
+    // The catalog accepts the rows of a global table only for its present version.
+    (old.is_global() || refuses_older || loses_key || !accepts_rows).then_some(TableLockMode::ShareRowExclusive)
 }

@@ -299,7 +299,7 @@ COVERED_BY = {
     "set_tier": "SetTier",
     "rule": "AddRule DropRule",
     "truncate": "Truncate crud.truncate",
-    "drop": "DropTable drop_table",
+    "drop": "DropTable Database drop_table",
     "rename": "RenameTable Namespace",
     "swap_columns": "AddColumn AddFilledColumn DropColumn RenameColumn",
     "conversion": "Convert SetType Type",
@@ -318,7 +318,8 @@ COVERED_BY = {
 HARMLESS = """AlterTable Batch Comment SetComment Sequence Create(Table|Index|View|Sequence|Routine|Extension)
     Drop(Index|View|Sequence|Routine|Extension|NotNull|Check|ForeignKey) Rename(Routine|Index|Constraint|View)
     Set(Default|NotNull|Durability|Domain) Add(Check|ForeignKey|GlobalUnique|UniqueUsingIndex) RequestValidation
-    MarkValid backup backup_step bucket_id cancel create_index create_table crud.(count|cut_rows|get|len|max|min|select)
+    MarkValid MarkNotValid backup backup_step bucket_id cancel create_index create_table
+    crud.(count|cut_rows|get|len|max|min|select)
     export_rows help load options plan queries reset_statements role.(configure|status) rotate_secret
     schedule.(drop|pause|resume) set_setting settings sizes start status
     task.(cancel|claim|extend|fail|get|pause|resume|set_queue|wait)"""

@@ -187,6 +187,8 @@ def test_a_snapshot_reads_moved_rows_until_a_schema_change_needs_them_gone(clust
         expect_error("CONFLICT", readers[1].sql, LOCK, moved)
         assert (readers[2].sql(ADD, kept), readers[2].sql(ALL)) == (1, [[10], [21]])
         db.sql("ALTER TABLE other ALTER COLUMN v TYPE TEXT")
+        assert readers[3].sql(ALL) == [[10], [20]]
+        db.sql("CREATE UNIQUE INDEX ON other (v, id)")
         expect_error("CONFLICT", readers[3].sql, ALL)
     finally:
         for reader in readers:

@@ -33,7 +33,7 @@ fn users() -> Vec<Op> {
         AccessChange::CreateRole {
             name: name(),
             can_log_in: false,
-            can_create_databases: false,
+            can_create_databases: None,
             verifier: None,
             if_not_exists: false,
             valid_until_us: None,

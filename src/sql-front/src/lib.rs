@@ -15,6 +15,7 @@
 //! | `describe` | infers the types of parameters and results for PostgreSQL clients |
 //! | `routine` | compiles procedures, and runs their scripts |
 //! | `prepared` | compiles short statements for the light executor, caches and runs them |
+//! | `open_cursors` | the schema changes that an open cursor forbids |
 //! | `rights` | the privileges that a statement needs |
 //! | `ddl`, `dml` | compute schema changes; compute and write row changes |
 //! | `point` | plans for statements on one or a few keys |

@@ -35,3 +35,18 @@ def test_the_first_step_is_undone(pg_instance, statement, first_step, setting):
         assert isinstance(running.exception(), psycopg.Error)
         wait_until(lambda: not db.sql(f"SELECT 1 FROM pg_catalog.{first_step}"), "the first step to be undone")
         holder.execute("ROLLBACK")
+
+
+@pytest.mark.parametrize(
+    ("statement", "error"),
+    [
+        ("CREATE TABLE copied AS SELECT 1 / (id - 2) AS n FROM held", psycopg.errors.DivisionByZero),
+        ("ALTER TABLE held ADD n SERIAL CHECK (n < 2)", psycopg.errors.CheckViolation),
+    ],
+)
+def test_the_first_step_is_undone_before_the_error_of_a_later_one(pg_instance, statement, error):
+    with pg.connect(pg_instance) as client:
+        client.execute("DROP TABLE IF EXISTS held; CREATE TABLE held AS SELECT generate_series(1, 3) AS id")
+        with pytest.raises(error):
+            client.execute(statement)
+        assert client.execute("SELECT *, to_regclass('copied') FROM held WHERE id = 1").fetchall() == [(1, None)]

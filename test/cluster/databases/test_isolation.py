@@ -55,7 +55,7 @@ def test_plans_and_procedures_with_plain_names_are_apart(sessions):
     sessions[2].execute("TRUNCATE t, g")
     sessions[3].execute("DROP TABLE t, g")
     assert [rows(sessions[n], "SELECT count(*) FROM t, g") for n in (1, 2)] == [[(8,)], [(0,)]]
-    assert [sqlstate(sessions[3], text) for text in ("TABLE t", "TABLE two.public.t")] == ["42P01", "0A000"]
+    assert [sqlstate(sessions[3], text) for text in ("TABLE t", "SELECT * FROM two.public.t")] == ["42P01", "0A000"]
 
 
 def test_transactions_change_one_name_in_several_databases_at_once(sessions, connect):

@@ -46,6 +46,8 @@ def load(db, table, rows):
 def cluster(shared_factory):
     cluster = with_http(shared_factory.cluster(2)).start().wait_balanced()
     db = cluster[0]
+    # EXPLAIN ANALYZE tries the light executor only once, and a move would stop it.
+    db.call("set_setting", "balance", False)
     db.sql(SCHEMA)
     load(db, "post", [post(id) for id in range(ROWS)])
     load(db, "vote", [[id, id * 7 % ROWS, id // 4] for id in range(ROWS)])

@@ -164,6 +164,8 @@ def test_a_master_without_a_successor_lets_transactions_end_before_it_stops(clus
 def test_a_snapshot_reads_moved_rows_until_a_schema_change_needs_them_gone(cluster, db, keys, connect):
     moved, kept, inserted, _ = keys
     rows = [[moved, 10], [kept, 20]]
+    db.sql("CREATE TABLE pairs (id INT, n INT, PRIMARY KEY (id, n)) DISTRIBUTED BY (id)")
+    db.sql("INSERT INTO pairs VALUES (?, 1), (?, 2)", moved, moved)
     readers = [connect(instance).begin(REPEATABLE_READ, idle_timeout=300) for instance in cluster]
     db.sql("CREATE TABLE other (id INT PRIMARY KEY, v INT)")
     for reader in readers:
@@ -188,7 +190,9 @@ def test_a_snapshot_reads_moved_rows_until_a_schema_change_needs_them_gone(clust
         assert (readers[2].sql(ADD, kept), readers[2].sql(ALL)) == (1, [[10], [21]])
         db.sql("ALTER TABLE other ALTER COLUMN v TYPE TEXT")
         assert readers[3].sql(ALL) == [[10], [20]]
-        db.sql("CREATE UNIQUE INDEX ON other (v, id)")
+        # Only the rows that the move has left behind violate this index.
+        db.sql("DELETE FROM pairs WHERE n = 2")
+        db.sql("CREATE UNIQUE INDEX ON pairs (id)")
         expect_error("CONFLICT", readers[3].sql, ALL)
     finally:
         for reader in readers:

@@ -122,3 +122,14 @@ def test_no_concurrent_write_keeps_an_old_label(db, sessions):
             sessions[1].execute("INSERT INTO t VALUES (%s)", [count])
         renamed.result()
     assert db.execute("SELECT s::text, count(*) FROM t GROUP BY 1").fetchall() == [("g", count)]
+
+
+@pytest.mark.parametrize("schema", ["public", "elsewhere"])
+@pytest.mark.parametrize("body", ["RETURN x = 'a'", "BEGIN ATOMIC SELECT x = ANY ('{a}'::e[]); END"])
+def test_a_label_in_the_body_of_an_sql_routine_refuses_its_rename(db, schema, body):
+    db.execute("BEGIN; CREATE SCHEMA elsewhere")
+    db.execute(f"CREATE FUNCTION {schema}.is_first() RETURNS bool RETURN true")
+    db.execute(f"CREATE FUNCTION {schema}.is_first(x e) RETURNS bool {body}")
+    db.execute("ALTER TYPE e RENAME VALUE 'b' TO 'd'")
+    assert sqlstate(db, "ALTER TYPE e RENAME VALUE 'a' TO 'c'") == "0A000"
+    db.execute("ROLLBACK")

@@ -8,6 +8,7 @@ use crate::expand::views::parse_view_query;
 use crate::program::user_calls::qualify_user_calls;
 use crate::program::{parse_text, variable_of_placeholder};
 use model::enums::Relabeling;
+use model::routine::Language;
 use model::user_type::{LabelRename, StoredText, TypeAlteration, TypeChange};
 use model::{Code, ColumnType, CompiledExpression, Error, Result, SchemaChange, Value, array};
 use postgres::types::Type;
@@ -16,6 +17,8 @@ use sql_syntax::printing::to_sql;
 use sql_syntax::walk::{self, RewritingVisitor, Tree};
 use sql_syntax::{fold_case, literal, parts};
 use sqlparser::ast::{self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, SelectItem};
+use sqlparser::dialect::PostgreSqlDialect;
+use sqlparser::tokenizer::{Token, Tokenizer};
 use std::fmt::Display;
 
 /// The functions that take arguments of any type. A string among them is a text, but a parameter gets no type.
@@ -31,7 +34,8 @@ const TAKE_ANY_TYPE: [&str; 7] = [
 
 /// Returns None if the cluster cannot rename a label that is in use.
 ///
-/// Errors: `Unsupported` for a string whose type is unknown; those of the catalog.
+/// Errors: `Unsupported` for a string whose type is unknown, or that is in the body of an SQL routine; those of the
+/// catalog.
 pub(super) fn rename(name: &str, label: Relabeling, schema: &dyn Schema) -> Result<Option<SchemaChange>> {
     let Some(stored) = schema.texts_with_label(name, &label) else { return Ok(None) };
     let change = |texts| {
@@ -43,6 +47,7 @@ pub(super) fn rename(name: &str, label: Relabeling, schema: &dyn Schema) -> Resu
         return Err(error);
     }
     let (rewriter, mut texts) = (Rewriter { ty: Type::of_user_type(name), label: &label, schema }, Vec::new());
+    rewriter.check_not_in_sql_bodies()?;
     for (object, old) in stored? {
         let new = rewriter.rewrite(&object, &old).map_err(|error| {
             let message =
@@ -62,6 +67,33 @@ struct Rewriter<'r> {
 }
 
 impl Rewriter<'_> {
+    /// In PostgreSQL a body with RETURN or BEGIN ATOMIC follows the label, and a quoted one does not. The catalog
+    /// stores both alike, so neither rewriting nor keeping a body is always right.
+    fn check_not_in_sql_bodies(&self) -> Result<()> {
+        let is_label = |token: &Token| match token {
+            Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) | Token::UnicodeStringLiteral(text) => {
+                self.spells_label(text)
+            }
+            Token::DollarQuotedString(text) => self.spells_label(&text.value),
+            _ => false,
+        };
+        let routines = self.schema.routine_names().into_iter().filter_map(|name| self.schema.routine(&name));
+        for routine in routines.filter(|routine| routine.language == Language::Sql) {
+            let tokens = Tokenizer::new(&PostgreSqlDialect {}, &routine.body).tokenize();
+            if tokens.ok().is_none_or(|tokens| tokens.iter().any(is_label)) {
+                let name = routine.sql_name();
+                let message = format!("RENAME VALUE is not supported while the body of \"{name}\" may have the label");
+                return Err(Error::new(Code::Unsupported, message)
+                    .with_hint("drop the routine first, and create it again afterwards"));
+            }
+        }
+        Ok(())
+    }
+
+    fn spells_label(&self, text: &str) -> bool {
+        [false, true].into_iter().any(|is_array| self.renamed(text, is_array).is_some())
+    }
+
     fn rewrite(&self, object: &str, stored: &StoredText) -> Result<String> {
         let unreadable = || Error::internal("it cannot be parsed");
         let new = match stored {
@@ -116,7 +148,7 @@ impl Rewriter<'_> {
         let visit_leaf = |expr: &mut Expr| {
             if matches!(expr, Expr::Value(_))
                 && let Some(Ok(Value::Text(text))) = literal::constant_value(expr)
-                && [false, true].into_iter().any(|is_array| self.renamed(&text, is_array).is_some())
+                && self.spells_label(&text)
             {
                 visit(expr, &text);
             }

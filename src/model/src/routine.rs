@@ -41,6 +41,9 @@ pub struct Routine {
     pub parameters: Vec<Parameter>,
     pub returns: Returns,
     pub body: String,
+    /// How the body of an SQL routine was written; None if it was not recorded. Since format 18.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub body_form: Option<BodyForm>,
     /// ON TABLE: the master on which a Lua procedure runs; None to run it where it was called.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<OnTableClause>,
@@ -73,6 +76,14 @@ pub struct Routine {
     pub rules: Option<SqlRules>,
     /// The catalog version that last changed this definition.
     pub version: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BodyForm {
+    /// A string, whose names and literals get their meanings in each call.
+    Quoted,
+    /// RETURN or BEGIN ATOMIC, whose names and literals keep the meanings that they had at its creation.
+    Standard,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

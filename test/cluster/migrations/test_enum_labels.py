@@ -133,3 +133,18 @@ def test_a_label_in_the_body_of_an_sql_routine_refuses_its_rename(db, schema, bo
     db.execute("ALTER TYPE e RENAME VALUE 'b' TO 'd'")
     assert sqlstate(db, "ALTER TYPE e RENAME VALUE 'a' TO 'c'") == "0A000"
     db.execute("ROLLBACK")
+
+
+@pytest.mark.parametrize("cast", ["'a'::e", "CAST('a' AS public.E)", "('{a}'::e[])[1]"])
+def test_a_cast_in_a_standard_body_is_a_use_of_the_label(db, cast):
+    db.execute(f"BEGIN; CREATE FUNCTION first_label() RETURNS text RETURN ({cast})::text")
+    db.execute("ALTER TYPE e RENAME VALUE 'b' TO 'd'")
+    assert sqlstate(db, "ALTER TYPE e RENAME VALUE 'a' TO 'c'") == "0A000"
+    db.execute("ROLLBACK")
+
+
+def test_a_quoted_body_keeps_its_text(db):
+    db.execute("BEGIN; CREATE FUNCTION is_a(x e) RETURNS bool LANGUAGE sql AS $$ SELECT x = 'a' $$")
+    db.execute("ALTER TYPE e RENAME VALUE 'a' TO 'c'; ALTER TYPE e RENAME VALUE 'b' TO 'a'")
+    assert db.execute("SELECT is_a('c'), is_a('a')").fetchall() == [(False, True)]
+    db.execute("ROLLBACK")

@@ -15,6 +15,7 @@ pub(crate) fn routine(name: String) -> Routine {
         returns: Returns::Rows(vec![("m".into(), ColumnType::BigInt)]),
         body: "SELECT n".into(),
         named_in_format: None,
+        body_form: None,
         rules: None,
         aggregate: None,
         depends_on: Vec::new(),

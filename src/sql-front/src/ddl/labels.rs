@@ -8,7 +8,7 @@ use crate::expand::views::parse_view_query;
 use crate::program::user_calls::qualify_user_calls;
 use crate::program::{parse_text, variable_of_placeholder};
 use model::enums::Relabeling;
-use model::routine::Language;
+use model::routine::{BodyForm, Language, Routine};
 use model::user_type::{LabelRename, StoredText, TypeAlteration, TypeChange};
 use model::{Code, ColumnType, CompiledExpression, Error, Result, SchemaChange, Value, array};
 use postgres::types::Type;
@@ -20,6 +20,7 @@ use sqlparser::ast::{self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::tokenizer::{Token, Tokenizer};
 use std::fmt::Display;
+use std::sync::Arc;
 
 /// The functions that take arguments of any type. A string among them is a text, but a parameter gets no type.
 const TAKE_ANY_TYPE: [&str; 7] = [
@@ -60,6 +61,26 @@ pub(super) fn rename(name: &str, label: Relabeling, schema: &dyn Schema) -> Resu
     Ok(Some(change(texts)))
 }
 
+/// Whether a RETURN or BEGIN ATOMIC body may have a cast to the enum, or to an array of it.
+pub(super) fn is_named_in_standard_body(name: &str, schema: &dyn Schema) -> bool {
+    let is_name = |token: &Token| {
+        let Token::Word(word) = token else { return false };
+        let word = word.value.to_lowercase();
+        [&word, word.trim_start_matches('_')]
+            .iter()
+            .any(|it| format!(".{}", name.to_lowercase()).ends_with(&format!(".{it}")))
+    };
+    routines(schema).any(|it| it.body_form == Some(BodyForm::Standard) && may_have_token(&it, is_name))
+}
+
+fn routines(schema: &dyn Schema) -> impl Iterator<Item = Arc<Routine>> {
+    schema.routine_names().into_iter().filter_map(|name| schema.routine(&name))
+}
+
+fn may_have_token(routine: &Routine, is_sought: impl Fn(&Token) -> bool) -> bool {
+    Tokenizer::new(&PostgreSqlDialect {}, &routine.body).tokenize().ok().is_none_or(|all| all.iter().any(is_sought))
+}
+
 struct Rewriter<'r> {
     ty: Type,
     label: &'r Relabeling,
@@ -67,9 +88,9 @@ struct Rewriter<'r> {
 }
 
 impl Rewriter<'_> {
-    /// In PostgreSQL a body with RETURN or BEGIN ATOMIC follows the label, and a quoted one does not. The catalog
-    /// stores both alike, so neither rewriting nor keeping a body is always right.
+    /// A standard body must follow the label, and a quoted one must not. An unrecorded form may be either.
     fn check_not_in_sql_bodies(&self) -> Result<()> {
+        let may_follow = |it: &Arc<Routine>| it.language == Language::Sql && it.body_form != Some(BodyForm::Quoted);
         let is_label = |token: &Token| match token {
             Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) | Token::UnicodeStringLiteral(text) => {
                 self.spells_label(text)
@@ -77,17 +98,12 @@ impl Rewriter<'_> {
             Token::DollarQuotedString(text) => self.spells_label(&text.value),
             _ => false,
         };
-        let routines = self.schema.routine_names().into_iter().filter_map(|name| self.schema.routine(&name));
-        for routine in routines.filter(|routine| routine.language == Language::Sql) {
-            let tokens = Tokenizer::new(&PostgreSqlDialect {}, &routine.body).tokenize();
-            if tokens.ok().is_none_or(|tokens| tokens.iter().any(is_label)) {
-                let name = routine.sql_name();
-                let message = format!("RENAME VALUE is not supported while the body of \"{name}\" may have the label");
-                return Err(Error::new(Code::Unsupported, message)
-                    .with_hint("drop the routine first, and create it again afterwards"));
-            }
-        }
-        Ok(())
+        let Some(routine) = routines(self.schema).filter(may_follow).find(|it| may_have_token(it, is_label)) else {
+            return Ok(());
+        };
+        let name = routine.sql_name();
+        let message = format!("RENAME VALUE is not supported while the body of \"{name}\" may have the label");
+        Err(Error::new(Code::Unsupported, message).with_hint("drop the routine first, and create it again afterwards"))
     }
 
     fn spells_label(&self, text: &str) -> bool {

@@ -11,7 +11,7 @@ use crate::names::{NameResolver, usage_of_schema};
 use crate::parse::body::bound_names::with_bound_names;
 use crate::statement::RoutineName;
 use crate::statement::routines::{DeferredDefinition, RoutineAttributes, SettingChange};
-use model::routine::{Routine, RoutineKind};
+use model::routine::{BodyForm, Language, Routine, RoutineKind};
 use model::table::NAME_BYTES_MAX;
 use model::user_type::HasTypes;
 use model::{Code, Error, PrivilegeTarget, Result, SchemaChange, sqlstate};
@@ -49,6 +49,9 @@ pub(crate) fn complete_definition(
     }
     if deferred.binds_names {
         routine.body = with_bound_names(&routine, schema)?;
+    }
+    if routine.language == Language::Sql && schema.supports_table_locks() {
+        routine.body_form = Some(if deferred.binds_names { BodyForm::Standard } else { BodyForm::Quoted });
     }
     aggregates::complete(&mut routine, schema)?;
     routine.validate()?;

@@ -24,7 +24,9 @@ pub(super) fn user_type_change(change: &TypeChange, schema: &dyn Schema, user: S
     use TypeAlteration::{Rename, RenameLabel};
     // The catalog accepts a plain rename of a label only if nothing has a copy of the enum.
     let is_unused = |name| {
-        schema.with_change(&SchemaChange::Type(change.clone())).is_ok() && check_not_in_casts(name, schema).is_ok()
+        schema.with_change(&SchemaChange::Type(change.clone())).is_ok()
+            && check_not_in_casts(name, schema).is_ok()
+            && !super::labels::is_named_in_standard_body(name, schema)
     };
     if let TypeChange::Alter { name, alteration: RenameLabel { from, to } } = change
         && !is_unused(name)

@@ -146,6 +146,7 @@ pub(crate) fn anonymous_routine(text: &str, language: Language) -> Routine {
         body: text.to_owned(),
         place: None,
         named_in_format: None,
+        body_form: None,
         rules: None,
         aggregate: None,
         depends_on: Vec::new(),

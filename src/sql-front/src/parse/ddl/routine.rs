@@ -71,6 +71,7 @@ pub(crate) fn create_routine(
         body,
         place,
         named_in_format: None,
+        body_form: None,
         rules: None,
         aggregate: None,
         depends_on: Vec::new(),

@@ -246,7 +246,7 @@ impl Leader {
         let since_ms = |since: u64| now.saturating_sub(since) / MS;
         let observed =
             |(name, known): (&InstanceName, &InstanceObservation)| (name.clone(), known.observed(now, lease));
-        View {
+        let view = View {
             state,
             raft,
             instances: self.instances.iter().map(observed).collect(),
@@ -259,7 +259,11 @@ impl Leader {
                 .iter()
                 .map(|(tier, (_, since))| (tier.clone(), since_ms(*since)))
                 .collect(),
+        };
+        if crate::rules::schema::is_untimed(&view) {
+            self.pending_since = pending.map(|id| (id, now));
         }
+        view
     }
 
     /// Discounts the time for which this process was paused or its machine suspended. That time counts neither as

@@ -20,7 +20,8 @@ pub struct View<'a> {
     pub raft: RaftMembership,
     /// The observations of each instance; absent if there are none yet.
     pub instances: BTreeMap<InstanceName, InstanceReport>,
-    /// Milliseconds since this leader first saw the pending schema change.
+    /// Milliseconds since this leader first saw the pending schema change. For one without a timeout of its own, since it
+    /// last saw all the masters that the change needs.
     pub pending_ms: u64,
     /// Milliseconds for which this leader has seen each move run unthrottled.
     pub moves_ms: BTreeMap<MoveId, u64>,

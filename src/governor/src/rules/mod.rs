@@ -12,7 +12,7 @@ mod masters;
 mod memory;
 mod replica_placement;
 mod replication;
-mod schema;
+pub(crate) mod schema;
 mod voters;
 
 use crate::{Step, View};

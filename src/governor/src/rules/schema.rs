@@ -15,8 +15,7 @@ pub(super) fn pending_change_steps(view: &View<'_>) -> Vec<Step> {
         return vec![propose(view, Op::SchemaAbort { id, reason }, StatePart::Schema)];
     }
     let unready = wait_reasons(view, pending);
-    let have_masters =
-        view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some() || is_exempt(view, name));
+    let have_masters = have_masters(view);
     let is_stalled = pending.timeout_ms == UNTIL_CANCELLED && !have_masters;
     let timeout_ms = if is_stalled { view.state.schema_timeout_ms(0) } else { pending.timeout_ms };
     if let Some(waits_for) = unready.first().filter(|_| view.pending_ms >= timeout_ms) {
@@ -37,6 +36,15 @@ pub(super) fn pending_change_steps(view: &View<'_>) -> Vec<Step> {
         return vec![propose(view, Op::SchemaCommit { id }, StatePart::Schema)];
     }
     vec![]
+}
+
+fn have_masters(view: &View<'_>) -> bool {
+    view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some() || is_exempt(view, name))
+}
+
+/// Whether time does not count against the pending change: it has no timeout of its own, and lacks no master.
+pub(crate) fn is_untimed(view: &View<'_>) -> bool {
+    view.state.schema.pending.as_ref().is_some_and(|it| it.timeout_ms == UNTIL_CANCELLED) && have_masters(view)
 }
 
 /// Whether a change need not wait for a masterless replicaset of spares or witnesses. It has no rows to check, and

@@ -3,17 +3,22 @@
 //! Masters cannot take numbers from a sequence while they rewrite rows. So a table with rows gets the column in three
 //! steps: it is added as nullable, an UPDATE numbers the rows, and the rest of the statement adds its constraints. An
 //! empty table gets a NOT NULL column in one batch, which fails if a row arrives meanwhile.
+//!
+//! Where the session allows it, the steps are one transaction even if the statement runs by itself. Otherwise the UPDATE
+//! could deadlock with the table's writers, and a crash would leave the column half done.
 
 use crate::ddl::constraints::alter_table_change;
 use crate::exec::Execution;
 use crate::exec::unfinished::undo_deadline;
 use crate::parse::parse;
 use crate::statement::{SchemaAction, Statement, TableAlterationDraft};
+use model::temporary::is_temporary;
 use model::trigger::TriggerEvent;
 use model::{Alteration, Code, Column, Error, PrivilegeTarget, RequiredRights, Result, Rights};
-use sql_cluster::TransactionBoundary;
+use sql_cluster::{BodyOptions, Cluster, Schema, TransactionBoundary};
 use sql_syntax::Name;
 use sql_syntax::parts::quoted_text;
+use std::sync::Arc;
 use std::time::Instant;
 
 struct NumberedColumn<'a> {
@@ -42,6 +47,15 @@ pub(super) fn adds_numbered_column(action: &SchemaAction) -> bool {
     NumberedColumn::of(action).is_some()
 }
 
+/// Whether a transaction can make any change to a table, and other sessions can use it.
+fn fits_draft(name: &str, schema: &dyn Schema) -> bool {
+    schema.table(name).is_some_and(|table| {
+        let parents = table.constraints.foreign_keys.iter().map(|key| key.parent);
+        let mut related = parents.chain(table.constraints.referenced_by.iter().copied()).chain([table.id]);
+        !is_temporary(name) && related.all(|id| schema.table_by_id(id).is_some_and(|it| !it.is_global()))
+    })
+}
+
 impl Execution<'_> {
     /// Applies actions of which some add numbered columns.
     ///
@@ -49,7 +63,7 @@ impl Execution<'_> {
     /// on UPDATE or the column is not added first.
     pub(super) async fn apply_with_numbered_columns(&self, actions: &[SchemaAction], deadline: Instant) -> Result<()> {
         // The dry run also checks ownership: only the owner may learn whether a table has rows.
-        self.draft_batch(actions, deadline).await?;
+        let (_, after) = self.draft_batch(actions, deadline).await?;
         let mut in_steps = None;
         for (at, action) in actions.iter().enumerate() {
             let Some(added) = NumberedColumn::of(action) else { continue };
@@ -70,10 +84,21 @@ impl Execution<'_> {
             }
             in_steps = Some(added);
         }
-        match in_steps {
-            Some(added) => self.add_in_steps(&added, &actions[1..], deadline).await,
-            None => self.apply_as_batch(actions, deadline).await,
+        let Some(added) = in_steps else { return self.apply_as_batch(actions, deadline).await };
+        let fits = [self.cluster.schema(), after].iter().all(|schema| fits_draft(&added.table.text, &**schema));
+        let drafting = if fits { self.with_transactional_ddl()? } else { None };
+        let execution = Execution { cluster: drafting.as_ref().unwrap_or(self.cluster), ..*self };
+        execution.add_in_steps(&added, &actions[1..], deadline).await
+    }
+
+    /// For a statement by itself, a cluster whose schema changes commit only with the statement, as those of DO do.
+    fn with_transactional_ddl(&self) -> Result<Option<Arc<dyn Cluster>>> {
+        if self.cluster.client_session().is_none() || self.cluster.has_transactional_ddl() {
+            return Ok(None);
         }
+        let body = self.cluster.for_body(BodyOptions { owner: None, trigger_depth: 0, search_path: None })?;
+        body.admit(&|_| Ok(Vec::new()))?;
+        Ok(body.has_transactional_ddl().then_some(body))
     }
 
     /// Whether a statement begins by numbering rows, which commits the transaction even if the table is temporary.

@@ -55,8 +55,12 @@ impl Execution<'_> {
             [action] if may_convert_key(action, &*self.cluster.schema()) => {
                 self.apply_as_batch(&schema.actions, deadline).await?
             }
+            // Its two steps must not be parted by a crash or a cancellation.
+            [action] if adds_required_column(action) && self.cluster.client_session().is_some() => {
+                self.apply_as_batch(&schema.actions, deadline).await?
+            }
             [action] if may_request_validation(action) => {
-                self.context.began_writing.store(true, Ordering::Relaxed);
+                self.context.began_writing.fetch_or(!only_validates(action), Ordering::Relaxed);
                 if let Some(change) =
                     schema_change::run(action, Context::default(), self.text, self.cluster, deadline).await?
                 {
@@ -177,7 +181,7 @@ impl Execution<'_> {
                     schema.require_ownership(&PrivilegeTarget::Table(table.text.clone())).map(|()| 0)
                 }
                 TableAlterationDraft::Trigger(change) => self.change_triggers(action, table, change, deadline).await,
-                TableAlterationDraft::AddColumn { column, .. } if !column.nullable && has_no_value(column) => {
+                TableAlterationDraft::AddColumn { column, .. } if adds_required_column(action) => {
                     self.add_not_null(action, table, column, deadline).await
                 }
                 _ => self.apply_schema_action(action, None, deadline).await,
@@ -346,6 +350,18 @@ fn may_request_validation(action: &SchemaAction) -> bool {
         ),
         _ => false,
     }
+}
+
+/// Such an action can be repeated whatever its outcome was.
+fn only_validates(action: &SchemaAction) -> bool {
+    matches!(action, SchemaAction::AlterTable { alteration, .. }
+        if matches!(**alteration, TableAlterationDraft::ValidateConstraint { .. }))
+}
+
+/// Whether it adds a NOT NULL column without a default.
+fn adds_required_column(action: &SchemaAction) -> bool {
+    let SchemaAction::AlterTable { alteration, .. } = action else { return false };
+    matches!(&**alteration, TableAlterationDraft::AddColumn { column, .. } if !column.nullable && has_no_value(column))
 }
 
 fn adds_computed_default(action: &SchemaAction) -> bool {

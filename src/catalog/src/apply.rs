@@ -122,6 +122,7 @@ impl State {
                             !Arc::ptr_eq(&it.0, &self.schema.arc()) || !Arc::ptr_eq(&it.1, &self.access.arc())
                         });
                     changes.extend(self.reconcile_transactions(is_redefined, self.version));
+                    self.track_validations(entry);
                 }
                 Outcome::Applied { version: self.version, changes }
             }

@@ -50,6 +50,14 @@ def test_the_commit_waits_and_shows_its_progress(sessions, change):
     assert (value(other, TYPE), phases(other)) == ("text", set())
 
 
+def test_a_second_change_of_the_table_obeys_lock_timeout(sessions, change):
+    writer, other, *_ = sessions
+    other.execute("SET lock_timeout = 50")
+    assert {sqlstate(other, f"{prefix}ALTER TABLE t ADD x INT") for prefix in ("", "SELECT 1; ")} == {"55P03"}
+    writer.execute("ALTER TABLE t ADD x INT; COMMIT")
+    change.result()
+
+
 def test_a_cancellation_spares_the_writer(sessions, change):
     sessions[3].cancel()
     assert change.sqlstate() == "57014"

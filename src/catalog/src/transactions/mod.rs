@@ -10,12 +10,14 @@ mod overtaking;
 mod step;
 #[cfg(test)]
 mod tests;
+mod validations;
 
 pub use draft::{Draft, is_draft_version};
 pub use locks::Lock;
 pub use online::ChangeStages;
 pub use overtaking::{QueuedChange, is_temporary_change};
 pub use step::{DraftChange, PlannedStep, Step, StepRequest};
+pub use validations::UnvalidatedChange;
 
 use crate::apply::{Change, Changes, conflict};
 use crate::global_commits::{GlobalTableWrite, PreparedTransaction};
@@ -35,6 +37,8 @@ pub struct OpenTransactions {
     pub locks: Vec<Lock>,
     /// Counts the commits and rollbacks of drafts, after each of which masters must update their spaces.
     drafts_ended: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unvalidated: Vec<Shared<UnvalidatedChange>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! Tells when a schema change need no longer wait for the pending one.
 
 use catalog::State;
-use catalog::transactions::QueuedChange;
-use model::DatabaseId;
+use catalog::transactions::{DraftChange, QueuedChange, StepRequest};
+use model::{DatabaseId, TableId};
 use std::cell::Cell;
 
 pub struct Turn<'c> {
@@ -15,6 +15,18 @@ pub struct Turn<'c> {
 impl<'c> Turn<'c> {
     pub fn new(database: DatabaseId, change: QueuedChange<'c>) -> Self {
         Self { database, change, refused_at: Cell::new(0) }
+    }
+
+    /// A table that the change names and that the pending one works on.
+    pub fn contested_table(&self, state: &State) -> Option<TableId> {
+        let change = match self.change {
+            QueuedChange::Online { change, .. } => change,
+            QueuedChange::Step { request: StepRequest { change: DraftChange::Schema(change), .. }, .. } => change,
+            QueuedChange::Step { .. } => return None,
+        };
+        let (tables, work) = (&state.schema_in(self.database).tables, state.pending_table_work());
+        let mut named = change.parts().iter().filter_map(|part| tables.get(part.object_name())).map(|table| table.id);
+        named.find(|id| work.iter().any(|work| work.table.id == *id || work.replaces == Some(*id)))
     }
 
     pub fn has_come(&self, state: &State) -> bool {

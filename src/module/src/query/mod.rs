@@ -40,6 +40,7 @@ pub mod statistics;
 pub mod table_statistics;
 pub mod temporary;
 mod transaction_tables;
+pub mod validations;
 mod workers;
 
 use crate::access;
@@ -133,6 +134,7 @@ pub fn on_catalog_change(node: &Node, state: &Arc<State>) {
     statistics::on_catalog_change(state);
     estimates::on_catalog_change();
     table_statistics::on_catalog_change(state);
+    validations::on_catalog_change(state);
     if let Some(sql) = SQL.get() {
         apply_limits(&sql.bounds, state);
     }
@@ -497,7 +499,8 @@ fn run_on_threads(
     result.map_err(|error| {
         let has_timed_out = error.code == Code::Timeout && deadline.has_passed();
         let error = retry_cause.explain(last_timeout.take().filter(|_| has_timed_out).unwrap_or(error));
-        let is_undone = cancel_change() && !call.has_tried_write();
+        let is_undone =
+            (cancel_change() || validations::undo_or_abandon(session, &statement)) && !call.has_tried_write();
         // The writes of an open transaction are rolled back with it.
         if is_undone || statement.is_open() { error } else { interrupted_statement_error(error, &began_writing) }
     })

@@ -92,6 +92,7 @@ pub fn start_node(config: Config, me: LocalIdentity, bootstrap: bool, joined_in:
     governor::start(node)?;
     tasks::start(node)?;
     query::temporary::orphans::start(node)?;
+    query::validations::start(node)?;
     Ok(node)
 }
 

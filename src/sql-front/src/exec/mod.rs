@@ -30,7 +30,7 @@ pub mod transaction;
 mod trigger_changes;
 mod triggers;
 mod unfinished;
-mod validation;
+pub mod validation;
 
 use crate::cache::{StatementCache, TEXT_BYTES_MAX};
 use crate::dml::condition_zone::check_condition_zone;

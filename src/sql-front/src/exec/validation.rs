@@ -4,7 +4,7 @@
 //! committed. One query looks for a violation. If it finds none, a second schema change marks the constraint valid;
 //! otherwise a new constraint is dropped again. A batch that could not be undone is also checked beforehand.
 
-use crate::ddl::constraints::{alter_table_change, drop_foreign_key, table_by_id, version_checked_batch};
+use crate::ddl::constraints::{alter_table_change, drop_foreign_key, table_by_id};
 use crate::ddl::preview::query_of_altered_rows;
 use crate::exec::schema::query_of;
 use crate::exec::{Execution, is_transient};
@@ -227,12 +227,7 @@ impl Execution<'_> {
         }
         for Validation { table, constraint, .. } in validations.iter().rev().filter(|validation| validation.is_new) {
             let Some(table) = self.cluster.schema().table(table) else { continue };
-            let changes = match table.foreign_key(constraint) {
-                Some(key) => drop_foreign_key(&table, key),
-                None => vec![SchemaChange::DropIndex { table: table.name.clone(), index: constraint.clone() }],
-            };
-            let dropped = version_checked_batch(changes, &*self.cluster.schema());
-            if let Err(error) = self.cluster.change_schema(dropped, deadline).await {
+            if let Err(error) = self.cluster.change_schema(drop_of_constraint(&table, constraint), deadline).await {
                 return Some(format!("constraint \"{constraint}\" may still exist, as not valid: {}", error.message));
             }
         }
@@ -240,6 +235,15 @@ impl Execution<'_> {
         let remarks = converted.map(|it| format!(", and constraint \"{}\" needs VALIDATE CONSTRAINT", it.constraint));
         Some(format!("the other changes of the statement stay applied{}", remarks.collect::<String>()))
     }
+}
+
+/// The change that drops a foreign key or a unique index, provided that the table keeps this definition.
+pub fn drop_of_constraint(table: &Table, name: &str) -> SchemaChange {
+    let changes = match table.foreign_key(name) {
+        Some(key) => drop_foreign_key(table, key),
+        None => vec![SchemaChange::DropIndex { table: table.name.clone(), index: name.to_owned() }],
+    };
+    SchemaChange::Batch { changes, based_on: vec![(table.name.clone(), table.version)] }
 }
 
 fn unpredictable_error(validation: &Validation) -> Error {
@@ -257,7 +261,7 @@ fn is_interruption(code: Code) -> bool {
 }
 
 /// Returns the changes that undo a change; None unless it only adds things to existing tables.
-fn inverse(change: &SchemaChange) -> Option<Vec<SchemaChange>> {
+pub fn inverse(change: &SchemaChange) -> Option<Vec<SchemaChange>> {
     let mut changes = Vec::new();
     for part in change.parts().iter().rev() {
         changes.push(match part {

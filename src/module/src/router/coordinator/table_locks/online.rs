@@ -5,16 +5,18 @@
 //! leaves the queue and begins again with twice the patience. All its locks are granted together, so that it causes no
 //! deadlock among its tables.
 
-use super::super::StatementScope;
 use super::super::draft::has_same_tables;
+use super::super::{ReleaseMode, StatementScope};
 use super::change_plan::{ChangePlan, Locks, Span};
 use super::messages::{self, Holder};
 use super::{Waiting, owner_of};
 use crate::host::Deadline;
+use crate::node::cancellable_change::{CancellableChange, ChangeEscort};
 use crate::node::turn::Turn;
-use crate::node::{self, cancellable_change::ChangeEscort};
+use crate::node::{self, propose};
 use catalog::transactions::{Action, QueuedChange, busy_error};
-use catalog::{SchemaChangeId, State};
+use catalog::{CasGuard, SchemaChangeId, State};
+use model::table_lock::{LockTarget, TableLockMode};
 use model::{Code, Result, RoleId, SchemaChange};
 use postgres::session::ClientSession;
 use std::sync::Arc;
@@ -87,10 +89,42 @@ impl StatementScope {
         }
     }
 
-    /// Waits until no pending schema change is in the way.
+    /// Makes a change for a statement that was stopped, and so can take no locks itself.
+    ///
+    /// Errors: those of `lock_for_change` and of the change.
+    pub fn undo_change(
+        &self,
+        client: &Arc<ClientSession>,
+        change: &SchemaChange,
+        by: RoleId,
+        state: &State,
+        deadline: Deadline,
+    ) -> Result<()> {
+        self.transaction.release(ReleaseMode::Wait);
+        Self::run_alone(self.transaction.user, None, deadline, |statement| {
+            statement.transaction.session.set(Some(client.identity.pid));
+            let locks = statement.lock_for_change(client, change, by, state, deadline)?;
+            let locked = locks.as_ref().map(|locks| LockedChange { statement, locks });
+            let escort = locked.as_ref().map(|it| it as &dyn ChangeEscort);
+            let run = || CancellableChange::default().run(change.clone(), by, escort, deadline);
+            let guard = statement.transaction.lock_holder().map(CasGuard::LockHolder);
+            propose::with_cas_guard(guard, || propose::in_database(state.database(), run))
+        })
+    }
+
+    /// Waits until no pending schema change is in the way. One of the same table counts as the holder of a lock.
     pub(in super::super) fn await_turn(&self, turn: &Turn<'_>, deadline: Deadline) -> Result<()> {
-        let is_over = |state: &State| turn.has_come(state).then_some(());
-        self.behind_pending_change(|| node::get()?.wait_for(deadline, "another schema change to end", is_over))
+        let node = node::get()?;
+        let is_over = |it: &State| if turn.has_come(it) { Some(None) } else { turn.contested_table(it).map(Some) };
+        let await_others = || node.wait_for(deadline, "another schema change to end", is_over);
+        while let Some(table) = self.behind_pending_change(await_others)? {
+            let lock = (LockTarget::Table(table), TableLockMode::ShareUpdateExclusive);
+            let waiting = Waiting::new(self, Some(lock), true, deadline);
+            while is_over(&node.state()) == Some(Some(table)) {
+                waiting.await_locks(&node.state(), &[])?;
+            }
+        }
+        Ok(())
     }
 }
 

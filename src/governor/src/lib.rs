@@ -4,10 +4,13 @@
 //! governor compares the desired state with the actual one and picks the most urgent step. It keeps nothing but the
 //! observations (`leader`), so a leader can stop at any time and the next one continues. An action carries the catalog
 //! version that it was planned on, and every proposal has a guard, so that a stale step is refused.
+//!
+//! `instance` has the decisions that every instance makes for itself.
 
 pub mod action;
 mod arrangement;
 mod balance;
+pub mod instance;
 pub mod leader;
 pub mod placement_plan;
 mod rules;

@@ -1,6 +1,7 @@
 """A migration is all or nothing after the crash of any instance, and leaves no lock or space behind."""
 
 import contextlib
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -79,6 +80,26 @@ def test_a_draft_survives_the_leader_and_a_master_without_its_rows(cluster):
         assert db.execute("SELECT sum(v) FROM t").fetchone() == (6 * ROWS,)
         db.execute(f"{MIGRATION}; COMMIT")
     assert contents(coordinator) == ALL
+
+
+def test_a_draft_that_ends_before_its_coordinator_has_seen_it_fails_the_transaction(cluster, failpoint):
+    leader = cluster.leader()
+    coordinator = next(it for it in cluster if it is not leader)
+    with connect(coordinator) as db, ThreadPoolExecutor() as pool:
+        db.execute("BEGIN")
+        failpoint.write_text("raft.proposed park 300")
+        first = pool.submit(sqlstate, db, "CREATE SCHEMA first_half")
+        wait_until(lambda: not failpoint.exists(), "the proposal")
+        coordinator.pause()
+        try:
+            wait_until(lambda: leader.state_of(coordinator) == "Offline", "the end of the draft")
+        finally:
+            coordinator.resume()
+        wait_until(lambda: leader.state_of(coordinator) == "Online", "the coordinator's return")
+        error = first.result() or sqlstate(db, "CREATE SCHEMA second_half; COMMIT")
+        db.execute("ROLLBACK")
+        schemas = db.execute("SELECT nspname FROM pg_namespace WHERE nspname LIKE '%half'").fetchall()
+    assert (error, schemas) == ("40001", [])
 
 
 @pytest.mark.parametrize("end, expected", [("COMMIT", ALL), ("ROLLBACK", NOTHING)])

@@ -10,11 +10,11 @@ use crate::host::{Call, Deadline, clock};
 use crate::net::CallError;
 use crate::node::{self, Node, Recipient};
 use crate::replication::lease;
-use catalog::{Access, Instance, InstanceState, Setting, Shared, State};
+use catalog::{Access, Instance, Shared, State};
+use governor::instance::OfflineLeases;
 use model::msgpack::{Reader, write_array_len, write_bin, write_nil, write_uint};
 use model::{Code, Error, InstanceName, Result, TableId};
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
 use std::sync::Arc;
 use wire::message::{decode, encode};
 
@@ -24,10 +24,6 @@ pub const FETCH_PRIVILEGES_RPC: &str = "picodata.peer.access";
 const WAIT_MS: u64 = 1_000;
 /// The most masters that are queried concurrently.
 const FIBERS_MAX: usize = 16;
-/// The margins added to the lease of an instance that went offline: 1/20 of the lease for clock drift, and the time
-/// that the leader and this instance need to learn of the change.
-const DRIFT: u64 = 20;
-const PROPAGATION_MS: u64 = 200;
 
 tx_local! {
     /// The access version of the local catalog, and whether this instance is online in it.
@@ -36,8 +32,7 @@ tx_local! {
     static CAUGHT_UP_IN: Cell<u64> = const { Cell::new(0) };
     /// The privileges last fetched from a master.
     static FETCHED: RefCell<Option<Shared<Access>>> = const { RefCell::new(None) };
-    /// The time at which each offline instance's lease expires, in nanoseconds since boot.
-    static OFFLINE: RefCell<HashMap<InstanceName, u64>> = RefCell::default();
+    static OFFLINE: RefCell<OfflineLeases> = RefCell::default();
 }
 
 /// The catalog state against which a call is authorized.
@@ -68,23 +63,12 @@ pub fn on_catalog_change(node: &Node, state: &State) {
     let instances = &state.topology.instances;
     let is_online = instances.get(&node.me.name).is_some_and(Instance::is_online);
     LOCAL_VERSION.set((state.access.version, is_online));
-    let lease_ms = state.settings.integer_as_usize(Setting::LeaseMs) as u64;
-    OFFLINE.with_borrow_mut(|offline| {
-        offline.retain(|name, _| instances.get(name).is_some_and(|record| record.state == InstanceState::Offline));
-        for record in instances.values().filter(|record| record.state == InstanceState::Offline) {
-            let over = || clock::since_boot_ns() + (lease_ms + lease_ms / DRIFT + PROPAGATION_MS) * 1_000_000;
-            offline.entry(record.name.clone()).or_insert_with(over);
-        }
-    });
+    OFFLINE.with_borrow_mut(|offline| offline.update(state, clock::since_boot_ns()));
 }
 
 /// Whether an instance may still be authorizing requests against its own catalog.
 pub fn may_still_authorize_requests(instance: &Instance) -> bool {
-    let over = || OFFLINE.with_borrow(|offline| offline.get(&instance.name).copied());
-    match instance.state {
-        InstanceState::Offline => over().is_none_or(|over| clock::since_boot_ns() < over),
-        _ => instance.is_online(),
-    }
+    OFFLINE.with_borrow(|offline| offline.may_have_lease(instance, clock::since_boot_ns()))
 }
 
 /// Returns the local access version; None while the local privileges may be stale.

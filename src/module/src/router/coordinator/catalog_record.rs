@@ -10,10 +10,11 @@ use crate::node::{self, Node, propose, schema_change};
 use catalog::op::FORMAT_WITH_DRAFTS;
 use catalog::transactions::{Action, TransactionOp, lost_error};
 use catalog::{Op, State};
+use governor::instance::OwnRecords;
 use model::{Code, Error, Result, TransactionId};
 use postgres::session::ClientSession;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// How long the end of a transaction waits for its release, before it leaves that to the fiber.
@@ -32,8 +33,7 @@ pub(super) struct CatalogRecord {
 
 tx_local! {
     static SIGNAL: Cell<Option<&'static WorkSignal>> = const { Cell::new(None) };
-    /// This instance's records in the last version of the catalog.
-    static KNOWN: RefCell<BTreeSet<TransactionId>> = const { RefCell::new(BTreeSet::new()) };
+    static KNOWN: RefCell<OwnRecords> = RefCell::default();
     /// The records that outlast their transactions, by the pids of their sessions: see `keep_table_locks`.
     static KEPT: RefCell<BTreeMap<i32, TransactionId>> = const { RefCell::new(BTreeMap::new()) };
 }
@@ -46,7 +46,8 @@ pub fn start(node: &'static Node) -> Result<()> {
     let sweep = move || {
         while !fiber::is_cancelled() {
             signal.wait();
-            let mut unclaimed = KNOWN.with_borrow(Clone::clone).into_iter().filter(|id| !is_claimed(*id));
+            let known = KNOWN.with_borrow(Clone::clone);
+            let mut unclaimed = known.iter().filter(|id| !is_claimed(*id));
             if unclaimed.try_for_each(|id| propose_release(node, id)).is_err() {
                 signal.retry_after_ms(RETRY_MS);
             }
@@ -57,15 +58,14 @@ pub fn start(node: &'static Node) -> Result<()> {
 
 /// Fails the transactions that have lost their records. It must be called before statements see the new catalog.
 pub fn on_catalog_change(node: &Node, state: &State) {
-    let ids = state.transactions.all.iter().map(|open| open.id);
-    let own: BTreeSet<_> = ids.filter(|id| id.coordinator == node.me.raft_id).collect();
+    let own = OwnRecords::of(state, node.me.raft_id);
     let before = KNOWN.replace(own.clone());
-    for transaction in before.difference(&own).filter_map(|id| registry::find(*id)) {
+    for transaction in before.missing_from(&own).filter_map(registry::find) {
         if transaction.owns_catalog_record() && !transaction.is_ending_early.get() {
             transaction.abandon_soon(lost_error());
         }
     }
-    SIGNAL.get().filter(|_| !own.is_subset(&before)).inspect(|signal| signal.wake());
+    SIGNAL.get().filter(|_| own.missing_from(&before).next().is_some()).inspect(|signal| signal.wake());
 }
 
 fn is_kept(id: TransactionId) -> bool {
@@ -78,7 +78,7 @@ fn propose_release(node: &Node, id: TransactionId) -> Result<()> {
 }
 
 fn release(id: TransactionId) {
-    if KNOWN.with_borrow(|known| known.contains(&id)) && node::get().and_then(|it| propose_release(it, id)).is_err() {
+    if KNOWN.with_borrow(|known| known.contains(id)) && node::get().and_then(|it| propose_release(it, id)).is_err() {
         SIGNAL.get().inspect(|signal| signal.wake());
     }
 }
@@ -121,11 +121,8 @@ impl Transaction {
     }
 
     pub(super) fn catalog_op(&self, action: Action) -> Op {
-        let (id, is_lost) = (self.current_id(), self.lost.borrow().is_some());
-        // A record that is missing at the commit has been lost.
-        let is_new = !is_lost && !matches!(action, Action::Commit { .. }) && !KNOWN.with_borrow(|it| it.contains(&id));
-        let begins = self.session.get().filter(|_| is_new);
-        Op::Transaction(TransactionOp { id, begins, command: self.next_command(), action })
+        let (id, session) = (self.current_id(), self.session.get().filter(|_| self.lost.borrow().is_none()));
+        Op::Transaction(KNOWN.with_borrow(|known| known.op(id, session, self.next_command(), action)))
     }
 
     /// Undoes the locks and schema changes from a command on; 0 ends the record.
@@ -146,10 +143,14 @@ impl Transaction {
             }
             return Ok(());
         }
-        let (entry, deadline) =
-            (catalog::Entry::new(self.catalog_op(Action::RollBack { to: command })), Deadline::after_ms(ROLLBACK_MS));
-        let before = node.state().spaces_version();
-        propose::propose_idempotent(node, &entry, deadline)?;
+        let (before, deadline) = (node.state().spaces_version(), Deadline::after_ms(ROLLBACK_MS));
+        // Each attempt has a new command, so that the catalog refuses an earlier one that arrives after later steps.
+        let entry = || catalog::Entry::new(self.catalog_op(Action::RollBack { to: command }));
+        while let Err(error) = propose::propose(node, &entry(), deadline, deadline) {
+            if error.code != Code::Unknown || deadline.has_passed() {
+                return Err(error);
+            }
+        }
         self.catalog_record.borrow_mut().iter_mut().for_each(|record| record.last_command = command - 1);
         if had_draft && node.state().spaces_version() != before {
             schema_change::await_definitions(node, deadline)
@@ -181,13 +182,20 @@ impl StatementScope {
         let earlier = transaction.catalog_record.replace(Some(record));
         transaction.weak_locks.set_holder(id);
         *client.draft() = Some(id);
-        node.propose(op, deadline).map(|result| result.index).map_err(|error| {
+        let index = node.propose(op, deadline).map(|result| result.index).map_err(|error| {
             // Nothing was logged, so the transaction need not end through the log either.
             if earlier.is_none() && matches!(error.code, Code::Storage | Code::NoLeader) {
                 transaction.catalog_record.take();
             }
             self.fail_if_unknown(error)
-        })
+        })?;
+        if let Err(error) = KNOWN.with_borrow(|known| known.confirm(id)) {
+            // The record may also have ended with its statement, while this fiber waited.
+            self.check()?;
+            transaction.abandon_soon(error.clone());
+            return Err(self.fail(error));
+        }
+        Ok(index)
     }
 
     /// The rollback of the statement settles an unknown outcome.

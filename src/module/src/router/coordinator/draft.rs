@@ -8,7 +8,6 @@ use crate::node::turn::Turn;
 use crate::node::{self, schema_change};
 use catalog::State;
 use catalog::transactions::{Action, DraftChange, QueuedChange, StepRequest};
-use model::table_lock::{LockTarget, TableLockMode};
 use model::{Code, Error, Result, RoleId, SchemaChange, TransactionId};
 use postgres::session::ClientSession;
 use std::sync::Arc;
@@ -62,11 +61,8 @@ impl StatementScope {
             DraftChange::Schema(change) => schema_change::check(change, view)?,
             DraftChange::Access(change) => access::change::check(change, view)?,
         }
-        let written = transaction.weak_locks.list().into_iter().filter_map(|lock| match lock {
-            (LockTarget::Table(table), TableLockMode::RowExclusive) => Some(table),
-            _ => None,
-        });
-        let request = StepRequest { change, by, database: view.database(), written: written.collect() };
+        let written = transaction.weak_locks.written_tables();
+        let request = StepRequest { change, by, database: view.database(), written };
         let index = loop {
             self.prepare_step(client, &request, view, deadline)?;
             failpoint::trigger("draft.locked");

@@ -89,6 +89,7 @@ impl Transaction {
             self.abandon(catalog::transactions::lost_error());
         }
         self.weak_locks.release_from(command);
+        super::table_locks::notify_release();
         let hook = self.on_rollback.borrow().clone();
         hook.inspect(|hook| hook(command));
     }

@@ -60,7 +60,7 @@ pub struct Listing {
     pub waits: Vec<TableWait>,
 }
 
-pub(super) fn notify_release() {
+pub fn notify_release() {
     RELEASED.get().inspect(|released| released.notify_all());
 }
 

@@ -1,6 +1,6 @@
 //! Takes table locks for a transaction.
 //!
-//! Queries and writes note their weak locks in this instance's memory (`weak`), which costs no message. LOCK TABLE and
+//! Queries and writes note their weak locks in this instance's memory, which costs no message. LOCK TABLE and
 //! schema changes put theirs into the catalog. Each instance then holds back the statements that conflict, and the
 //! requester asks all instances for earlier holders (`messages`). If there are any, it gives the grant back and waits.
 
@@ -8,21 +8,21 @@ mod change_plan;
 mod messages;
 mod online;
 mod waits;
-mod weak;
 
 pub use change_plan::may_need_locks;
+pub use governor::instance::{WeakLocks, implicit_locks};
 pub use messages::{Listing, TABLE_LOCKS_RPC, list, serve};
 pub use online::{ChangeLocks, LockedChange};
 pub use waits::set_wait_graph;
-pub use weak::{WeakLocks, implicit_locks};
 
+pub(super) use messages::notify_release;
 pub(super) use waits::Waiting;
 
 use super::StatementScope;
 use crate::host::Deadline;
 use crate::node;
 use catalog::State;
-use catalog::transactions::{Action, Lock};
+use governor::instance::{LockRequest, LockStep};
 use model::table_lock::{LockTarget, TableLockMode};
 use model::{Result, Rights, Table, TransactionId};
 use postgres::session::ClientSession;
@@ -57,7 +57,7 @@ impl StatementScope {
         let (waiting, since) = (Waiting::new(self, Some((target, mode)), true, deadline), node.state().index);
         loop {
             let state = node.state();
-            let blockers = self.blocking_locks(&state, target, mode, since, &waiting);
+            let blockers = self.lock_request(target, mode, &waiting).blockers(&state, since);
             if blockers.is_empty() {
                 return self.check().map(|()| locks.take(target, mode));
             }
@@ -87,47 +87,25 @@ impl StatementScope {
         let (waiting, mut holders) = (Waiting::new(self, Some((target, mode)), waits, deadline), Vec::new());
         loop {
             let state = node.state();
-            let own = state.transactions.queue(target).find(|lock| (lock.holder, lock.mode) == (id, mode));
-            let is_granted = own.is_some_and(|lock| lock.is_granted);
-            let since = own.map_or(u64::MAX, |lock| if is_granted { 0 } else { lock.index });
-            let blockers = self.blocking_locks(&state, target, mode, since, &waiting);
-            let is_blocked = !blockers.is_empty() || !is_granted && state.is_changed_online(target);
-            let may_grant = !is_blocked && holders.is_empty();
-            if own.is_none() || is_granted != may_grant {
-                self.propose_action(client, Action::Lock { target, mode, may_grant }, deadline)?;
-            } else if is_blocked {
-                waiting.await_locks(&state, &blockers)?;
-            } else if mode.blocks_writes() {
-                holders =
-                    messages::holders(id, vec![(target, mode)], true, (!is_granted).then(|| waiting.end_of_round()))?;
-                if !holders.is_empty() {
-                    waiting.check_holders(&holders)?;
-                } else if is_granted {
-                    return self.check();
+            match self.lock_request(target, mode, &waiting).next_step(&state, !holders.is_empty()) {
+                LockStep::Propose(action) => _ = self.propose_action(client, action, deadline)?,
+                LockStep::Await(blockers) => waiting.await_locks(&state, &blockers)?,
+                LockStep::FindHolders { is_granted } => {
+                    let until = (!is_granted).then(|| waiting.end_of_round());
+                    holders = messages::holders(id, vec![(target, mode)], true, until)?;
+                    if !holders.is_empty() {
+                        waiting.check_holders(&holders)?;
+                    } else if is_granted {
+                        return self.check();
+                    }
                 }
-            } else {
-                return self.check();
+                LockStep::Done => return self.check(),
             }
         }
     }
 
-    /// The locks that a request must wait for: those that are granted, and those that were requested up to the log
-    /// index `since`, unless they wait for this transaction themselves.
-    fn blocking_locks(
-        &self,
-        state: &State,
-        target: LockTarget,
-        mode: TableLockMode,
-        since: u64,
-        waiting: &Waiting<'_>,
-    ) -> Vec<Lock> {
-        let (id, all) = (self.transaction.current_id(), &state.transactions);
-        let waits_for_this = |other: &Lock| {
-            let mut requests = all.locks.iter().filter(|lock| lock.holder == other.holder && !lock.is_granted);
-            requests.any(|lock| self.transaction.weak_locks.conflicts_with(lock.target, lock.mode))
-                || all.conflicts(None, target, other.mode).any(|lock| lock.holder == id && lock.is_granted)
-        };
-        let is_ahead = |other: &Lock| other.index <= since && !waiting.may_pass_queue() && !waits_for_this(other);
-        all.conflicts(Some(id), target, mode).filter(|other| other.is_granted || is_ahead(other)).copied().collect()
+    fn lock_request(&self, target: LockTarget, mode: TableLockMode, waiting: &Waiting<'_>) -> LockRequest<'_> {
+        let (id, weak_locks) = (self.transaction.current_id(), &*self.transaction.weak_locks);
+        LockRequest { id, target, mode, weak_locks, may_pass_queue: waiting.may_pass_queue() }
     }
 }

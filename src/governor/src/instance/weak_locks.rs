@@ -2,9 +2,10 @@
 
 use catalog::State;
 use model::table_lock::{LockTarget, TableLockMode};
-use model::{Rights, Table, TransactionId};
+use model::{Rights, Table, TableId, TransactionId};
+use std::ops::Deref;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 #[derive(Default)]
 pub struct WeakLocks {
@@ -40,26 +41,28 @@ pub fn implicit_locks(
 }
 
 impl WeakLocks {
+    #[inline]
     fn held(&self) -> MutexGuard<'_, Held> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(in super::super) fn begin_call(&self, command: u32) {
+    #[inline]
+    pub fn begin_call(&self, command: u32) {
         self.command.store(command, Ordering::Relaxed);
     }
 
-    pub(in super::super) fn set_holder(&self, id: TransactionId) {
+    pub fn set_holder(&self, id: TransactionId) {
         self.held().holder = Some(id);
     }
 
     /// Takes a lock unless the catalog has a conflicting one, granted or not.
     ///
     /// The catalog is read under the mutex. So either this call sees a request, or its requester sees this lock.
-    pub fn try_take(
+    pub fn try_take<S: Deref<Target = State>>(
         &self,
         target: LockTarget,
         mode: TableLockMode,
-        state: impl FnOnce() -> Option<Arc<State>>,
+        state: impl FnOnce() -> Option<S>,
     ) -> bool {
         let mut held = self.held();
         if held.locks.iter().rev().any(|lock| lock.0 == target && lock.1 >= mode) {
@@ -70,21 +73,29 @@ impl WeakLocks {
         is_free
     }
 
-    pub(super) fn take(&self, target: LockTarget, mode: TableLockMode) {
+    pub fn take(&self, target: LockTarget, mode: TableLockMode) {
         self.held().locks.push((target, mode, self.command.load(Ordering::Relaxed)));
     }
 
-    pub(super) fn conflicts_with(&self, target: LockTarget, mode: TableLockMode) -> bool {
+    pub fn conflicts_with(&self, target: LockTarget, mode: TableLockMode) -> bool {
         self.held().locks.iter().any(|lock| lock.0 == target && lock.1.conflicts_with(mode))
     }
 
-    pub(in super::super) fn list(&self) -> Vec<(LockTarget, TableLockMode)> {
+    pub fn list(&self) -> Vec<(LockTarget, TableLockMode)> {
         self.held().locks.iter().map(|lock| (lock.0, lock.1)).collect()
     }
 
+    /// The tables in which the transaction may have uncommitted rows.
+    pub fn written_tables(&self) -> Vec<TableId> {
+        let written = self.list().into_iter().filter_map(|lock| match lock {
+            (LockTarget::Table(table), TableLockMode::RowExclusive) => Some(table),
+            _ => None,
+        });
+        written.collect()
+    }
+
     /// Releases the locks of the calls from a command on.
-    pub(in super::super) fn release_from(&self, command: u32) {
+    pub fn release_from(&self, command: u32) {
         self.held().locks.retain(|lock| lock.2 < command);
-        super::messages::notify_release();
     }
 }

@@ -133,6 +133,7 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (query::activity::cluster::ACTIVITY_RPC, query::activity::cluster::serve),
     (router::coordinator::table_locks::TABLE_LOCKS_RPC, router::coordinator::table_locks::serve),
     (router::coordinator::exports::EXPORTED_SNAPSHOT_RPC, router::coordinator::exports::serve),
+    (router::coordinator::exports::EXPORTED_CATALOG_RPC, router::coordinator::exports::serve_catalog),
     (query::advisory::ADVISORY_RPC, query::advisory::serve),
     (crate::notifications::NOTIFICATIONS_RPC, crate::notifications::serve),
     (query::statistics::LIST_RPC, query::statistics::serve_peer_list),

@@ -14,7 +14,7 @@ pub use binding::check_not_bound;
 use crate::host::{Deadline, Session, WorkSignal, drain, fiber, guard, session};
 use crate::router::coordinator::{LocksOnRollback, ReleaseMode, StatementScope, Transaction};
 use binding::Binding;
-use model::{Code, Error, Result, TransactionId, TransactionModes, sqlstate};
+use model::{Code, DatabaseId, Error, Result, TransactionId, TransactionModes, sqlstate};
 use postgres::control::Control;
 use sql::result::StatementResult;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -33,6 +33,8 @@ const EXPIRY_PAUSE_MS: u64 = 100;
 
 /// A transaction that a client has opened.
 pub struct InteractiveTransaction {
+    /// That of BEGIN.
+    database: DatabaseId,
     transaction: Rc<Transaction>,
     connection: u64,
     opener: stopping::TransactionOpener,
@@ -102,6 +104,14 @@ pub fn find(session: &Session, handle: Option<TransactionId>) -> Result<Option<C
     let is_own =
         |it: &Rc<InteractiveTransaction>| it.connection == session.origin().id && it.transaction.user == session.user();
     found.filter(is_own).map(|it| Some(CallScope::Client(it))).ok_or_else(|| no_such_transaction_error(id))
+}
+
+/// The database in which the transaction of a call began, if the call names an open one.
+pub fn database_of_handle(session: &Session) -> Option<DatabaseId> {
+    match find(session, Some(session.settings().transaction?)) {
+        Ok(Some(CallScope::Client(interactive))) => Some(interactive.database),
+        _ => None,
+    }
 }
 
 /// Returns the option `transaction` of a call, whose options are its last argument.
@@ -245,6 +255,7 @@ fn open_interactive(
     let statement = transaction.begin_call();
     statement.end_call(statement.open(deadline), deadline)?;
     let interactive = Rc::new(InteractiveTransaction {
+        database: session.database(),
         transaction,
         connection: session.origin().id,
         opener: stopping::TransactionOpener::of(session),

@@ -100,7 +100,11 @@ impl Catalog {
         let (schema, name) = match &parts[..] {
             [name] => (None, name),
             [schema, name] => (Some(schema.as_str()), name),
-            [database, schema, name] if database == self.database() => (Some(schema.as_str()), name),
+            [database, schema, name]
+                if self.state.database_named(database).is_ok_and(|id| id == self.state.database()) =>
+            {
+                (Some(schema.as_str()), name)
+            }
             _ => return Ok(None),
         };
         Ok(match (ty, schema) {

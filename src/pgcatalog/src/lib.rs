@@ -42,4 +42,4 @@ mod user_types;
 pub use definitions::constant_text;
 pub use rows::session_objects::object_rows;
 pub use rows::settings::setting_rows;
-pub use snapshot::{Cache, Catalog, RowEstimates, SqlFrontEnd};
+pub use snapshot::{Cache, Catalog, RowEstimates, SqlFrontEnd, VerifierPrinter};

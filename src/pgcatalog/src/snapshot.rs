@@ -5,7 +5,7 @@ use crate::relations::{self, Relation};
 use crate::rows::{self, CacheScope};
 use catalog::{Identity, State};
 use model::namespace::SearchPath;
-use model::{Column, Result, Table, TableId, Value, View};
+use model::{Column, PasswordVerifier, Result, Table, TableId, Value, View};
 use postgres::oids;
 use postgres::types::Type;
 use std::any::Any;
@@ -94,8 +94,14 @@ pub struct Catalog {
     /// Whether definitions name the objects of `public` with their schema.
     pub(crate) qualifies_names: bool,
     pub(crate) path: SearchPath,
+    /// The catalog of the transaction's snapshot, if it has changed since.
+    pub(crate) earlier: Option<Box<Catalog>>,
+    /// Set if `pg_authid` shows verifiers.
+    pub(crate) print_verifier: Option<VerifierPrinter>,
     version: Arc<Version>,
 }
+
+pub type VerifierPrinter = fn(&PasswordVerifier) -> Option<String>;
 
 /// A column of a class.
 pub(crate) struct Attribute<'a> {
@@ -119,7 +125,26 @@ impl Catalog {
         sql: Box<dyn SqlFrontEnd>,
     ) -> Self {
         let (path, version) = (SearchPath::public(), cache.version(state, estimates));
-        Self { state: state.clone(), by, sql, qualifies_names: false, path, version }
+        Self {
+            state: state.clone(),
+            by,
+            sql,
+            qualifies_names: false,
+            path,
+            earlier: None,
+            print_verifier: None,
+            version,
+        }
+    }
+
+    /// Takes rows and definitions from an earlier version. Names, privileges and sizes are still looked up in this one.
+    pub fn with_earlier(self, earlier: Option<Catalog>) -> Self {
+        Self { earlier: earlier.map(Box::new), ..self }
+    }
+
+    /// Lets `pg_authid` show the verifiers of passwords, if the reader is a superuser.
+    pub fn with_verifiers(self, print: Option<VerifierPrinter>) -> Self {
+        Self { print_verifier: print.filter(|_| self.by.is_admin()), ..self }
     }
 
     /// Chooses the search path, in which names are looked up, and in which the printed ones must mean their objects.
@@ -137,6 +162,10 @@ impl Catalog {
         relation: &'static Relation,
         convert: impl FnOnce(Vec<Vec<Value>>) -> Result<T>,
     ) -> Result<T> {
+        // The positions of sequences are not part of a snapshot.
+        if let Some(earlier) = self.earlier.as_ref().filter(|_| relation.name != "pg_sequences") {
+            return earlier.converted_rows(relation, convert);
+        }
         let (fill, audience) = rows::row_source(relation);
         let is_shared = audience == CacheScope::Everybody || audience == CacheScope::Role && self.by.is_admin();
         // Rows with SQL text depend on the search path, and there are too many paths to keep those of each.

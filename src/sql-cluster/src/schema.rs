@@ -171,6 +171,20 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn database_name(&self) -> &str {
         ""
     }
+    /// Checks the first part of `database.schema.name`. Users share parsed texts, so their names are no aliases here.
+    ///
+    /// Errors: `Unsupported` unless this is the caller's database.
+    fn check_database(&self, name: &str) -> Result<()> {
+        if name == self.database_name() || name == model::database::MAIN_ALIAS && self.database().is_main() {
+            return Ok(());
+        }
+        let message = format!("a reference to another database, \"{name}\", is not supported");
+        Err(model::Error::new(model::Code::Unsupported, message).with_hint("write only the schema and the name"))
+    }
+    /// Like `check_database`, for the string in `nextval` and its kin. There any name means a cluster's only database.
+    fn check_database_of_sequence(&self, name: &str) -> Result<()> {
+        if self.has_several_databases() { self.check_database(name) } else { Ok(()) }
+    }
     /// The columns of a system table in `public`, `pg_catalog` or `information_schema`.
     fn system_columns(&self, schema: &str, name: &str) -> Option<SystemColumns>;
     /// The rows of a system table that are visible to the caller, unless `catalog` has them.
@@ -295,6 +309,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     }
     /// The name of the role that owns a routine.
     fn owner_of_routine(&self, name: &str) -> String;
+    /// Whether a role is `admin`, or a direct or indirect member of it.
+    fn is_superuser(&self, _role: &str) -> bool {
+        false
+    }
     /// The objects that a role owns.
     fn owned_by(&self, role: &str) -> Vec<PrivilegeTarget>;
     /// The minimum length of a password, in characters.

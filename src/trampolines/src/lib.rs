@@ -95,7 +95,7 @@ trampolines! {
 // picodata.peer.*
 trampolines! {
     discover join raft propose report table_exists catch_up sequence_values
-    export restore_rows restore_cleared table_locks exported_snapshot schema_progress
+    export restore_rows restore_cleared table_locks exported_snapshot exported_catalog schema_progress
     follow fence make_room apply_schema standing log_end copy_begin copy_read history awake
     batch replica_select procedure fragment fragment_next fragment_cancel moment_end row_counts query_cancel
     statements statements_reset rotate reshard activity advisory notifications analyze sample_rows confirm_replicated

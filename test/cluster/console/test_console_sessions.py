@@ -245,3 +245,23 @@ def test_activity_shows_the_statements_and_clients_of_transactions_over_iproto(o
         expect(console.panel("Lock waits").get_by_role("row").filter(has_text="127.0.0.1:")).to_contain_text(INCREMENT)
     finally:
         holder.sql("ROLLBACK")
+
+
+def test_the_header_chooses_the_database_of_the_editor_and_of_the_tables(one, console):
+    name, chooser = "r&d/1 +", console.page.get_by_label("Database", exact=True)
+    one.sql(f'CREATE DATABASE "{name}"')
+    console.log_in(one).go("SQL")
+    with console.page.expect_navigation():
+        chooser.select_option(name)
+    expect(console.run("CREATE TABLE plans AS SELECT current_database() AS d; TABLE plans")).to_contain_text(name)
+    expect(chooser).to_have_value(name)
+    console.go("Tables")
+    expect(console.page.get_by_role("link", name="plans")).to_be_visible()
+    expect(console.page.get_by_role("link", name="t", exact=True)).to_have_count(0)
+    one.sql(f'DROP DATABASE "{name}" (FORCE)')
+    console.page.reload()
+    console.go("SQL")
+    expect(console.run("TABLE t")).to_contain_text(f'database "{name}" does not exist')
+    with console.page.expect_navigation():
+        chooser.select_option(index=0)
+    expect(console.run("SELECT 4000 + count(*) FROM t")).to_contain_text("4002")

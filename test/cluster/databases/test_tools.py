@@ -60,3 +60,8 @@ def test_the_command_takes_a_database(factory, tmp_path):
     status, _, err = cli.run("sql", address, "--force", text="\\c none\nCREATE TABLE wrong (id int);\n")
     assert status == 1 and 'database "none" does not exist' in err
     assert instance.sql("SELECT name FROM _pico_table") == []
+
+
+def test_vacuumdb_visits_all_databases(cluster, admin):
+    admin.execute("CREATE DATABASE two")
+    assert '"two"' in run(cluster[0], "vacuumdb", "--all", "--analyze")

@@ -165,6 +165,8 @@ fn execute_call(call: &Call<'_>) -> Result<StatementResult> {
     if let Some(name) = database {
         let state = databases::connect(name, session.user()).map_err(fail)?;
         session = session.with_database(state.database());
+    } else if let Some(database) = interactive::database_of_handle(&session) {
+        session = session.with_database(database);
     }
     execute(&session, text, params)
 }

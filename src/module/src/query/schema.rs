@@ -2,6 +2,7 @@
 
 use super::{queries_table, schedules_table, table_statistics};
 use crate::host::{Deadline, Session};
+use crate::router::coordinator::SnapshotCatalog;
 use crate::{bridge, node};
 use catalog::access::Identity;
 use catalog::op::{
@@ -22,7 +23,7 @@ use model::{
     TransactionId, View,
 };
 use pgcatalog::relations::{self, Relation};
-use pgcatalog::{Cache, Catalog, sequences};
+use pgcatalog::{Cache, Catalog, VerifierPrinter, sequences};
 use postgres::session::ClientSession;
 use postgres::variables::{TypedVariables, split_names};
 use sql::bridge::planning_engine;
@@ -45,6 +46,8 @@ pub struct CatalogSchema {
     path_overrides: PathOverrides,
     /// See `Schema::has_catalog_namesakes`. Each statement asks, so it is computed once.
     pub has_catalog_namesakes: bool,
+    /// The earlier version that reads of `pg_catalog` show, if any.
+    snapshot: Option<Arc<SnapshotCatalog>>,
     /// The same version as others see it, for those that have asked.
     views: Arc<Mutex<BTreeMap<Viewer, Arc<CatalogSchema>>>>,
 }
@@ -67,6 +70,7 @@ impl CatalogSchema {
             client: None,
             trigger_depth: 0,
             path_overrides: PathOverrides::default(),
+            snapshot: None,
             views: Arc::default(),
         }
     }
@@ -96,6 +100,29 @@ impl CatalogSchema {
     pub fn with_state(&self, state: State) -> Self {
         let has_catalog_namesakes = relations::namesakes(&state).next().is_some();
         Self { state: Arc::new(state), has_catalog_namesakes, ..self.clone() }
+    }
+
+    pub fn with_snapshot(&self, snapshot: Arc<SnapshotCatalog>) -> Self {
+        Self { snapshot: Some(snapshot), ..self.clone() }
+    }
+
+    fn open_catalog(&self, cache: &Cache) -> Catalog {
+        // All callers share the descriptions of views, so these must not depend on the role or the protocol.
+        let (path, shared) = (self.search_path(), Self { snapshot: None, ..self.visible_to(None, None) });
+        let definitions = Definitions::new(planning_engine(), Arc::new(shared)).with_search_path(path.clone());
+        let catalog = Catalog::new(cache, &self.state, &self.rows, self.caller(), Box::new(definitions));
+        catalog.with_search_path(path).with_verifiers(self.verifier_printer())
+    }
+
+    /// The form of verifiers that a superuser's session has asked for. A SECURITY DEFINER routine is not enough.
+    fn verifier_printer(&self) -> Option<VerifierPrinter> {
+        let client = self.client.as_ref().filter(|client| self.is_superuser(&client.identity.user))?;
+        let form = client.variables().show("pg_dumpall.passwords").ok()?;
+        match form.as_str() {
+            "all" => Some(|verifier| Some(wire::verifier::format_verifier(verifier))),
+            "scram" => Some(|verifier| verifier.scram_sha_256.clone()),
+            _ => None,
+        }
     }
 
     fn view_of(&self, viewer: Viewer, state: impl FnOnce() -> State) -> Arc<Self> {
@@ -144,6 +171,7 @@ pub fn publish(state: &Arc<State>, me: &InstanceName) {
         client: None,
         trigger_depth: 0,
         path_overrides: PathOverrides::default(),
+        snapshot: None,
         views: Arc::default(),
     };
     *CURRENT.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(schema));
@@ -338,12 +366,11 @@ impl Schema for CatalogSchema {
 
     fn catalog(&self) -> Option<Catalog> {
         static CACHE: Cache = Cache::new();
-        // All callers share the descriptions of views, so these must not depend on the role or the protocol.
-        let path = self.search_path();
-        let definitions =
-            Definitions::new(planning_engine(), Arc::new(self.visible_to(None, None))).with_search_path(path.clone());
-        let catalog = Catalog::new(&CACHE, &self.state, &self.rows, self.caller(), Box::new(definitions));
-        Some(catalog.with_search_path(path))
+        let earlier = self.snapshot.as_ref().and_then(|snapshot| {
+            let state = snapshot.state_in(self.database())?;
+            Some(self.with_state(state.clone()).open_catalog(&snapshot.cache))
+        });
+        Some(self.open_catalog(&CACHE).with_earlier(earlier))
     }
 
     fn system_rows(&self, schema: &str, name: &str) -> SystemRows {
@@ -514,6 +541,11 @@ impl Schema for CatalogSchema {
 
     fn owner_of_routine(&self, name: &str) -> String {
         self.state.owner_of_routine(name).to_owned()
+    }
+
+    fn is_superuser(&self, role: &str) -> bool {
+        let access = &self.state.access;
+        access.find_role(role).and_then(|role| access.identity(role.id)).is_some_and(|it| it.is_admin())
     }
 
     fn owned_by(&self, role: &str) -> Vec<PrivilegeTarget> {

@@ -10,6 +10,14 @@ use model::{Code, Error, Generated, Result, Rights, Table, Value};
 use postgres::oids;
 use postgres::types::Type;
 
+const UNKNOWN_TYPE: &str = "???";
+const UNKNOWN_ROLE: &str = "unknown (OID=";
+
+/// Whether a result says that there is no such object.
+pub fn is_unknown(value: &Value) -> bool {
+    value.is_null() || matches!(value, Value::Text(text) if text == UNKNOWN_TYPE || text.starts_with(UNKNOWN_ROLE))
+}
+
 fn table_of(class: Option<&Class>) -> Option<&Table> {
     match &class?.kind {
         ClassKind::Table(table) => Some(table),
@@ -28,7 +36,7 @@ pub fn format_type(call: &Call<'_>) -> Result<Value> {
         if has_modifier { Some(i32::try_from(call.integer(1)?).map_err(|_| call.wrong_type())?) } else { None };
     found(match Type(oid) {
         Type(0) => "-".to_owned(),
-        _ => call.catalog.type_name(oid, modifier).unwrap_or_else(|| "???".to_owned()),
+        _ => call.catalog.type_name(oid, modifier).unwrap_or_else(|| UNKNOWN_TYPE.to_owned()),
     })
 }
 
@@ -45,7 +53,7 @@ pub fn oid_vector_types(call: &Call<'_>) -> Result<Value> {
 
 pub fn user_name(call: &Call<'_>) -> Result<Value> {
     let oid = call.oid(0)?;
-    found(call.catalog.role(oid).map_or_else(|| format!("unknown (OID={oid})"), |role| role.name.clone()))
+    found(call.catalog.role(oid).map_or_else(|| format!("{UNKNOWN_ROLE}{oid})"), |role| role.name.clone()))
 }
 
 pub fn object_comment(call: &Call<'_>) -> Result<Value> {

@@ -155,7 +155,16 @@ impl Function {
         if arguments.iter().take(required).any(Value::is_null) {
             return Ok(Value::Null);
         }
-        (self.run)(&Call { function: self, catalog, arguments })
+        let run = |catalog| (self.run)(&Call { function: self, catalog, arguments });
+        let Some(earlier) = catalog.earlier.as_deref() else { return run(catalog) };
+        match self.name {
+            "col_description" | "obj_description" | "shobj_description" => run(earlier),
+            // A definition must agree with the rows of the snapshot, unless its object is newer.
+            name if name == "format_type" || name.starts_with("pg_get_") => {
+                run(earlier).ok().filter(|value| !describe::is_unknown(value)).map_or_else(|| run(catalog), Ok)
+            }
+            _ => run(catalog),
+        }
     }
 }
 

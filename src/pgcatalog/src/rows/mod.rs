@@ -51,6 +51,7 @@ pub enum CacheScope {
 pub fn row_source(relation: &Relation) -> (Fill, CacheScope) {
     let for_everybody: Fill = match relation.name {
         _ if relation.schema == INFORMATION_SCHEMA => return information::row_source(relation.name),
+        "pg_authid" => return (roles::fill_pg_authid, CacheScope::Statement),
         "pg_proc" => return (routines::fill_pg_proc, CacheScope::Role),
         "pg_sequences" => return (classes::fill_pg_sequences, CacheScope::Statement),
         "pg_timezone_names" => return (time_zones::fill_pg_timezone_names, CacheScope::Statement),
@@ -59,7 +60,6 @@ pub fn row_source(relation: &Relation) -> (Fill, CacheScope) {
         "pg_attrdef" => classes::fill_pg_attrdef,
         "pg_attribute" => classes::fill_pg_attribute,
         "pg_auth_members" => roles::fill_pg_auth_members,
-        "pg_authid" => roles::fill_pg_authid,
         "pg_available_extensions" => extensions::fill_pg_available_extensions,
         "pg_class" => classes::fill_pg_class,
         "pg_collation" => fixed::fill_pg_collation,

@@ -1,4 +1,4 @@
-//! The rows about users and roles. No relation shows a password or its verifier, or whether there is one.
+//! The rows about users and roles. Without `Catalog::with_verifiers`, none shows even whether there is a password.
 
 use super::Rows;
 use crate::snapshot::Catalog;
@@ -6,7 +6,12 @@ use catalog::access::{Role, SessionScope};
 use postgres::oids;
 
 pub fn fill_pg_authid(catalog: &Catalog, rows: &mut Rows) {
-    catalog.roles().for_each(|role| add_role(catalog, role, rows));
+    for role in catalog.roles() {
+        add_role(catalog, role, rows);
+        // Each cluster has its own `admin`, whose password a script must not replace before it connects again.
+        let verifier = role.verifier.as_ref().filter(|it| role.id != model::access::ADMIN && !it.is_empty());
+        set!(rows, rolpassword: catalog.print_verifier.and_then(|print| print(verifier?)));
+    }
 }
 
 pub fn fill_pg_roles(catalog: &Catalog, rows: &mut Rows) {

@@ -29,7 +29,11 @@ impl RunningQuery {
     /// The argument is a name as SQL writes it, or the OID of a `regclass`.
     fn name_of_sequence(&self, argument: &ScalarValue) -> Result<String> {
         let ScalarValue::Int64(Some(oid)) = argument else {
-            return argument.try_as_str().flatten().map(|name| self.find_sequence(name)).ok_or_else(wrong_types);
+            let written = argument.try_as_str().flatten().ok_or_else(wrong_types)?;
+            if let Ok([database, _, _]) = parse_qualified(written).as_deref() {
+                self.site.schema.check_database_of_sequence(database)?;
+            }
+            return Ok(self.find_sequence(written));
         };
         let schema = &self.site.schema;
         let has_oid =

@@ -71,6 +71,11 @@ impl QueryRewriter<'_> {
             return match name {
                 "current_schema" => Ok(Some(text(PUBLIC_SCHEMA))),
                 "version" => Ok(Some(text(VERSION))),
+                "current_catalog" | "current_database"
+                    if args.is_empty() && !self.schema.database_name().is_empty() =>
+                {
+                    Ok(Some(call(SESSION_VALUE, vec![text(self.schema.database_name())])))
+                }
                 _ if needs_client => {
                     let message = format!("{name} can be called only in a query of a PostgreSQL client");
                     Err(Error::new(Code::Unsupported, message))

@@ -58,8 +58,28 @@ impl Execution<'_> {
             self.drop_all(&drops_of_owned(from, cascade, &*schema)).await?;
         }
         self.context.began_writing.store(true, Ordering::Relaxed);
-        self.cluster.change_access(change, self.deadline).await?;
-        Ok(self.result_of_access_change(&statement.ignored_privileges, databases.warning))
+        let warning = match (&change, statement.is_superuser) {
+            (AccessChange::AlterRole { name, .. }, Some(is_wanted)) if is_wanted != schema.is_superuser(name) => {
+                self.alter_superuser(name, is_wanted, &change).await?
+            }
+            _ => self.cluster.change_access(change, self.deadline).await.map(|()| databases.warning)?,
+        };
+        Ok(self.result_of_access_change(&statement.ignored_privileges, warning))
+    }
+
+    /// Applies the other options of ALTER ROLE, and then grants or revokes `admin`. May return a warning.
+    async fn alter_superuser(&self, name: &str, is_wanted: bool, options: &AccessChange) -> Result<Option<String>> {
+        let (roles, members) = (vec!["admin".to_owned()], vec![name.to_owned()]);
+        let membership = match is_wanted {
+            true => AccessChange::GrantRoles { roles, to: members, grantable: false },
+            false => AccessChange::RevokeRoles { roles, from: members, option_only: false, cascade: false },
+        };
+        // Instances do not look for changes of logins within a batch, so these are two changes.
+        self.cluster.schema().check_access_change(&membership)?;
+        self.cluster.change_access(options.clone(), self.deadline).await?;
+        self.cluster.change_access(membership, self.deadline).await?;
+        let stays = !is_wanted && self.cluster.schema().is_superuser(name);
+        Ok(stays.then(|| format!("\"{name}\" stays a superuser: it is admin, or a member of another superuser")))
     }
 
     /// Reads the time of VALID UNTIL. Before format 17 no password expires, so `infinity` changes nothing.

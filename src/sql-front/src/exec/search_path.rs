@@ -25,7 +25,7 @@ impl Executor {
     pub(super) fn parse_for_caller(&self, text: &str, schema: &dyn Schema) -> Result<Arc<Parsed>> {
         let (path, version) = (schema.search_path(), schema.definitions_version());
         // No text that parses begins with NUL, so these keys differ from those of the texts parsed without the catalog.
-        let key = format!("\0{}{path:?}{text}", schema.database().0);
+        let key = format!("\0{}{:?}{path:?}{text}", schema.database().0, schema.database_name());
         if let Some(known) = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&key, version) {
             return Ok(Arc::clone(known));
         }

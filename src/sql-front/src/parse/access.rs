@@ -254,6 +254,11 @@ pub(super) fn parse_with_option(source: &mut StatementParser, kind: &str) -> Res
         source.expect_word(kind)?;
         source.expect_word("OPTION")?;
     }
+    // `pg_dumpall` names the grantor of each membership. As in PostgreSQL 15, that changes nobody's privileges.
+    if kind == "ADMIN" && source.take_word("GRANTED") {
+        source.expect_word("BY")?;
+        parse_role(source)?;
+    }
     refuse_granted_by(source)?;
     Ok(is_written)
 }
@@ -344,6 +349,7 @@ fn set_owner(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> R
 struct Options {
     can_log_in: Option<bool>,
     can_create_databases: Option<bool>,
+    is_superuser: Option<bool>,
     /// `Some(None)`: PASSWORD NULL
     password: Option<Option<Password>>,
     valid_until: Option<String>,
@@ -351,9 +357,10 @@ struct Options {
 
 fn options(source: &mut StatementParser) -> Result<Options> {
     /// Options that hold for every role, so they are accepted and ignored.
-    const TRUE: [&str; 5] = ["INHERIT", "NOSUPERUSER", "NOCREATEROLE", "NOREPLICATION", "NOBYPASSRLS"];
-    const OTHERS: [(&str, &str); 9] = [
-        ("SUPERUSER", "GRANT admin TO the user"),
+    const TRUE: [&str; 4] = ["INHERIT", "NOCREATEROLE", "NOREPLICATION", "NOBYPASSRLS"];
+    /// Options that add nothing after SUPERUSER.
+    const IMPLIED: [&str; 3] = ["CREATEROLE", "REPLICATION", "BYPASSRLS"];
+    const OTHERS: [(&str, &str); 8] = [
         ("CREATEROLE", "GRANT admin TO the user"),
         ("NOINHERIT", "a member always has the privileges of its roles"),
         ("REPLICATION", "picodata replicates by itself"),
@@ -367,7 +374,9 @@ fn options(source: &mut StatementParser) -> Result<Options> {
     source.take_word("WITH");
     loop {
         let at = source.position();
-        if take_any(source, &TRUE).is_some() {
+        if take_any(source, &TRUE).is_some()
+            || options.is_superuser == Some(true) && take_any(source, &IMPLIED).is_some()
+        {
             continue;
         }
         if source.take_word("VALID") {
@@ -377,6 +386,8 @@ fn options(source: &mut StatementParser) -> Result<Options> {
             options.can_log_in = Some(word == "LOGIN");
         } else if let Some(word) = take_any(source, &["CREATEDB", "NOCREATEDB"]) {
             options.can_create_databases = Some(word == "CREATEDB");
+        } else if let Some(word) = take_any(source, &["SUPERUSER", "NOSUPERUSER"]) {
+            options.is_superuser = Some(word == "SUPERUSER");
         } else if source.is_word("PASSWORD") || source.is_word("ENCRYPTED") {
             source.take_word("ENCRYPTED");
             source.expect_word("PASSWORD")?;
@@ -429,7 +440,10 @@ fn create(source: &mut StatementParser) -> Result<AccessStatement> {
     let kind = take_any(source, &KINDS);
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let name = source.name()?.text;
-    let options = options(source)?;
+    let (at, options) = (source.position(), options(source)?);
+    if options.is_superuser == Some(true) {
+        return Err(source.unsupported("the user or role option SUPERUSER", at).with_hint("GRANT admin TO the user"));
+    }
     let can_log_in = options.can_log_in.unwrap_or(kind == Some("USER"));
     let change = AccessChange::CreateRole {
         name,
@@ -462,8 +476,8 @@ fn alter(source: &mut StatementParser) -> Result<AccessStatement> {
             session_defaults::alter_role(source, Some(name))
         };
     }
-    let Options { can_log_in, can_create_databases, password, valid_until } = options(source)?;
-    if can_log_in.or(can_create_databases).is_none() && password.is_none() && valid_until.is_none() {
+    let Options { can_log_in, can_create_databases, is_superuser, password, valid_until } = options(source)?;
+    if can_log_in.or(can_create_databases).or(is_superuser).is_none() && password.is_none() && valid_until.is_none() {
         return source.expected("LOGIN, NOLOGIN, PASSWORD, VALID UNTIL or RENAME TO");
     }
     let takes_away = matches!(password, Some(None));
@@ -474,7 +488,7 @@ fn alter(source: &mut StatementParser) -> Result<AccessStatement> {
         valid_until_us: None,
         can_create_databases,
     };
-    Ok(AccessStatement { password: password.flatten(), valid_until, ..change.into() })
+    Ok(AccessStatement { password: password.flatten(), valid_until, is_superuser, ..change.into() })
 }
 
 /// Parses `SET audit = 'read,write'` and `RESET audit`.

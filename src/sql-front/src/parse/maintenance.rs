@@ -1,9 +1,11 @@
 //! Parses VACUUM, ANALYZE, REINDEX, CLUSTER and CHECKPOINT, which tools and migrations for PostgreSQL send.
 
 use crate::parse::StatementParser;
+use crate::parse::access::parse_list;
 use crate::parse::name_scope::NameKind;
 use crate::statement::{Maintenance, MaintenanceKind, Statement};
 use model::Result;
+use sql_syntax::Name;
 use sql_syntax::position::{Position, syntax_error};
 use sqlparser::ast::Expr;
 use sqlparser::parser::Parser;
@@ -45,10 +47,9 @@ pub(super) fn parse_maintenance(source: &mut StatementParser) -> Result<Statemen
             for word in words.iter().filter(|_| options.is_none()) {
                 statement.analyzes |= source.take_word(word) && word.starts_with("ANALY");
             }
-            let mut has_next = !is_at_end(source);
-            while has_next {
-                statement.tables.push((source.object_name()?, source.column_list()?));
-                has_next = source.parser.consume_token(&Token::Comma);
+            if !is_at_end(source) {
+                statement.tables.extend(parse_list(source, table_and_columns)?.into_iter().flatten());
+                statement.analyzes &= !statement.tables.is_empty();
             }
         }
         MaintenanceKind::Reindex => reindex_target(source, &mut statement)?,
@@ -86,6 +87,16 @@ fn take_options(source: &mut StatementParser, known: &[&str]) -> Result<Option<V
             Ok(Some(given.map(|option| option.name.value.to_lowercase()).collect()))
         }
     }
+}
+
+/// None for a table of the catalog: `vacuumdb` names those too.
+fn table_and_columns(source: &mut StatementParser) -> Result<Option<(Name, Vec<Name>)>> {
+    let is_of_catalog = source.is_word("pg_catalog") || source.is_word("information_schema");
+    if is_of_catalog && source.parser.peek_nth_token_ref(1).token == Token::Period {
+        source.parse_with(|parser| parser.parse_object_name(false))?;
+        return source.column_list().map(|_| None);
+    }
+    Ok(Some((source.object_name()?, source.column_list()?)))
 }
 
 fn reindex_target(source: &mut StatementParser, statement: &mut Maintenance) -> Result<()> {

@@ -204,6 +204,9 @@ pub(super) fn parse_tokens(
     rules: Rules,
 ) -> Result<Statement> {
     let names = types.map(|types| &types.names);
+    if kind != TextKind::Stored {
+        tokens::database_names::remove_databases(&mut tokens, names)?;
+    }
     let calls = CallScope::new(&tokens, kind == TextKind::Stored, shadowed, names);
     let replaces = take_do_replace(&mut tokens);
     let overriding = take_overriding(&mut tokens);

@@ -224,6 +224,12 @@ impl<'a> NameScope<'a> {
             first.or_else(|| kinds.iter().find_map(|kind| self.find(*kind, name)))
         };
         let (dimensions, element) = dimensions_and_element(written);
+        if let DataType::Custom(name, modifiers) = element
+            && let [ObjectNamePart::Identifier(database), _, _] = &name.0[..]
+            && self.check_database(&fold_case(database).text).is_ok()
+        {
+            return array_type(DataType::Custom(ObjectName(name.0[1..].to_vec()), modifiers.clone()), dimensions);
+        }
         let is_qualified = matches!(element, DataType::Custom(name, _) if name.0.len() > 1);
         let name = user_type_name(written).filter(|_| !is_qualified);
         if let (Some(name), DataType::Custom(written, _)) = (&name, element) {
@@ -269,12 +275,7 @@ impl<'a> NameScope<'a> {
 
     /// Errors: `Unsupported` unless this is the database that the client has connected to.
     pub fn check_database(&self, name: &str) -> Result<()> {
-        if self.schema.database_name() == name {
-            return Ok(());
-        }
-        let error =
-            Error::new(Code::Unsupported, format!("a reference to another database, \"{name}\", is not supported"));
-        Err(error.with_hint("write only the schema and the name"))
+        self.schema.check_database(name)
     }
 
     /// Lets the rest of the text see a new object.
@@ -354,7 +355,7 @@ pub fn needs_schemas(statement: &Statement) -> bool {
 }
 
 /// The error of `database.schema.name` without the catalog, after which the text is parsed again with it.
-pub(super) fn unknown_database(name: &ObjectName) -> Error {
+pub(super) fn unknown_database(name: &impl std::fmt::Display) -> Error {
     Error::precise(Code::NoSuchTable, sqlstate::INVALID_SCHEMA_NAME, format!("the database of {name} is not known"))
 }
 

@@ -2,7 +2,7 @@
 
 use crate::node::cancellable_change::CancellableChange;
 use crate::router::coordinator::table_locks::WeakLocks;
-use crate::router::coordinator::{BucketOwners, StatementKey, StatementScope};
+use crate::router::coordinator::{BucketOwners, SnapshotCatalog, StatementKey, StatementScope};
 use model::{Error, Result};
 use sql::cluster::UndoPoint;
 use std::sync::atomic::AtomicBool;
@@ -32,6 +32,7 @@ struct CurrentTransaction {
     statement: Option<StatementKey>,
     /// The owners of buckets in the transaction's snapshot.
     bucket_owners: Option<BucketOwners>,
+    snapshot_catalog: Option<Arc<SnapshotCatalog>>,
     /// The point that all those share which were taken since the last work on the tx thread.
     next_point: Option<UndoPoint>,
 }
@@ -68,6 +69,7 @@ impl SharedCall {
         let (key, owners) = (statement.key(), statement.transaction.bucket_owners());
         let mut current = self.transaction();
         (current.statement, current.bucket_owners) = (Some(key), owners);
+        current.snapshot_catalog = statement.transaction.snapshot_catalog();
     }
 
     pub fn key(&self) -> Option<StatementKey> {
@@ -80,6 +82,10 @@ impl SharedCall {
 
     pub fn bucket_owners(&self) -> Option<BucketOwners> {
         self.transaction().bucket_owners.clone()
+    }
+
+    pub fn snapshot_catalog(&self) -> Option<Arc<SnapshotCatalog>> {
+        self.transaction().snapshot_catalog.clone()
     }
 
     pub fn undo_point(&self) -> UndoPoint {

@@ -37,6 +37,7 @@ impl ClusterAdapter {
         let change = move || propose::in_database(database, change);
         let holder = move || key?.failed_statement().ok()?.transaction.lock_holder().map(CasGuard::LockHolder);
         let propose = move || audit::with_client(client, || propose::with_cas_guard(guard.or_else(holder), change));
+        self.call.snapshot_catalog().inspect(|it| it.note_own_change());
         let proposed = bridge::on_tx_fiber(propose).await?;
         self.call.migration.has_changed_catalog.store(true, Ordering::Relaxed);
         Ok(proposed)

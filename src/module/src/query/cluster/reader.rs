@@ -29,7 +29,10 @@ const PAUSE_MAX_MS: u64 = 200;
 #[async_trait]
 impl DataReader for ClusterAdapter {
     fn schema(&self) -> Arc<dyn Schema> {
-        let schema = self.admission.schema();
+        let mut schema = self.admission.schema();
+        if let Some(snapshot) = self.call.snapshot_catalog().filter(|it| it.replaces(&schema.state)) {
+            schema = Arc::new(schema.with_snapshot(snapshot));
+        }
         match self.snapshot_owners().and_then(|owners| owners.applied_to(&schema.state)) {
             Some(state) => Arc::new(schema.with_state(state)),
             None => schema,

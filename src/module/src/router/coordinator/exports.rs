@@ -3,22 +3,27 @@
 //! The name of a snapshot is the id of the transaction that has it. An importer asks that one's coordinator where it is
 //! pinned, and then shares the old versions on each of those instances. They stay until the last sharer has ended.
 
+use super::snapshot_catalog::definitions_version;
 use super::snapshot_routes::{BucketOwners, SnapshotRoutes};
 use super::{Member, ReleaseMode, StatementScope, Transaction, registry};
+use crate::bridge;
 use crate::host::{Call, Deadline, Session};
 use crate::node::{self, propose};
 use crate::storage::transactions::messages;
+use catalog::State;
 use catalog::op::FORMAT_WITH_DRAFTS;
 use model::{Code, DatabaseId, Error, InstanceName, IsolationLevel, ReplicasetName, Result, TransactionId, sqlstate};
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use transactions::intents::serialization_error;
 use transactions::protocol::{Request, SnapshotRef};
 use wire::message::{decode, encode};
 
 pub const EXPORTED_SNAPSHOT_RPC: &str = "picodata.peer.exported_snapshot";
+pub const EXPORTED_CATALOG_RPC: &str = "picodata.peer.exported_catalog";
 
 const HOLDERS_MAX: usize = 64;
 const ANSWER_MS: u64 = 3_000;
@@ -51,6 +56,9 @@ struct Description {
     is_serializable: bool,
     is_read_only: bool,
     are_global_rows_unordered: bool,
+    /// None if the exporter's build lacks `EXPORTED_CATALOG_RPC`.
+    #[serde(default)]
+    definitions_version: Option<u64>,
 }
 
 fn describe(id: TransactionId) -> Option<Description> {
@@ -65,6 +73,7 @@ fn describe(id: TransactionId) -> Option<Description> {
         is_serializable: transaction.is_serializable(),
         is_read_only: transaction.is_read_only(),
         are_global_rows_unordered: transaction.global_rows.is_unordered.get(),
+        definitions_version: transaction.snapshot_catalog().map(|it| definitions_version(&it.state)),
     })
 }
 
@@ -74,28 +83,53 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     call.reply(&encode(&Vec::from_iter(describe(id)))?)
 }
 
+/// `picodata.peer.exported_catalog(transaction)`: returns a list with the state at its snapshot, if it has one.
+pub fn serve_catalog(call: &mut Call<'_>) -> Result<()> {
+    let [id] = decode(call.args())?;
+    let catalog = registry::find(id).and_then(|it| it.snapshot_catalog());
+    let encoded = async move { encode(&Vec::from_iter(catalog.iter().map(|it| &*it.state))) };
+    call.reply(&bridge::run(Deadline::after_ms(ANSWER_MS), encoded)?)
+}
+
+/// Returns a state with the exporter's definitions. It crosses the network only if they have changed since.
+fn definitions_of(exporter: TransactionId, found: &Description, deadline: Deadline) -> Result<Arc<State>> {
+    let newest = node::get()?.state();
+    if found.definitions_version.is_none_or(|version| version == definitions_version(&newest)) {
+        return Ok(newest);
+    }
+    if let Some(local) = registry::find(exporter).and_then(|it| it.snapshot_catalog()) {
+        return Ok(Arc::clone(&local.state));
+    }
+    let answer = ask_exporter(exporter, EXPORTED_CATALOG_RPC, deadline)?;
+    let mut states: Vec<State> = bridge::run(deadline, async move { decode(&answer) })?;
+    states.pop().map(Arc::new).ok_or_else(|| invalid_name_error(&name_of(exporter)))
+}
+
 fn name_of(id: TransactionId) -> String {
     format!("{:08X}-{:016X}-1", id.coordinator, id.number)
 }
 
 /// Errors: `Argument` unless an open transaction has exported a snapshot of this name.
 fn find(name: &str, deadline: Deadline) -> Result<(TransactionId, Description)> {
-    let invalid = || Error::new(Code::Argument, format!("invalid snapshot identifier: \"{name:.64}\""));
+    let invalid = || invalid_name_error(name);
     let mut numbers = name.split('-').map_while(|part| u64::from_str_radix(part, 16).ok());
     let id = numbers.next().zip(numbers.next()).map(|(coordinator, number)| TransactionId { coordinator, number });
-    let (id, node) = (id.filter(|id| name_of(*id) == name).ok_or_else(invalid)?, node::get()?);
-    let state = node.state();
-    let instance =
-        state.topology.instance_by_raft_id(id.coordinator).filter(|it| it.is_online()).ok_or_else(invalid)?;
-    let answer = node.request(
-        &instance.name,
-        EXPORTED_SNAPSHOT_RPC,
-        &encode(&[id])?,
-        deadline.min(Deadline::after_ms(ANSWER_MS)),
-    );
-    let answer = answer
-        .map_err(|error| serialization_error(&format!("the exporter's instance does not answer: {}", error.message)))?;
+    let id = id.filter(|id| name_of(*id) == name).ok_or_else(invalid)?;
+    let answer = ask_exporter(id, EXPORTED_SNAPSHOT_RPC, deadline)?;
     Ok((id, decode::<Vec<Description>>(&answer)?.pop().ok_or_else(invalid)?))
+}
+
+fn ask_exporter(id: TransactionId, function: &'static str, deadline: Deadline) -> Result<Vec<u8>> {
+    let node = node::get()?;
+    let state = node.state();
+    let instance = state.topology.instance_by_raft_id(id.coordinator).filter(|it| it.is_online());
+    let instance = instance.ok_or_else(|| invalid_name_error(&name_of(id)))?;
+    node.request(&instance.name, function, &encode(&[id])?, deadline.min(Deadline::after_ms(ANSWER_MS)))
+        .map_err(|error| serialization_error(&format!("the exporter's instance does not answer: {}", error.message)))
+}
+
+fn invalid_name_error(name: &str) -> Error {
+    Error::new(Code::Argument, format!("invalid snapshot identifier: \"{name:.64}\""))
 }
 
 fn too_late_error(message: &str) -> Error {
@@ -166,8 +200,9 @@ impl StatementScope {
             find(name, deadline)?;
         }
         node::get()?.raft.wait_applied(found.snapshot.at.index, deadline.min(Deadline::after_ms(ANSWER_MS)));
+        let definitions = definitions_of(exporter, &found, deadline)?;
         transaction.snapshot.set(Some(found.snapshot));
-        transaction.snapshot_routes.replace(Some(Rc::new(SnapshotRoutes::new(found.owners))));
+        transaction.snapshot_routes.replace(Some(Rc::new(SnapshotRoutes::new(found.owners, definitions))));
         transaction.global_rows.is_unordered.set(transaction.is_serializable() && found.are_global_rows_unordered);
         self.check()
     }

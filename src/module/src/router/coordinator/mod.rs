@@ -25,6 +25,7 @@ pub mod registry;
 mod requests;
 mod routines;
 mod snapshot;
+mod snapshot_catalog;
 mod snapshot_routes;
 mod staging;
 pub mod table_locks;
@@ -32,6 +33,7 @@ pub mod table_locks;
 pub use locking::await_lock_turn;
 pub use requests::{LocksOnRollback, ReleaseMode, WorkOptions, WorkTarget};
 pub use snapshot::StatementSnapshot;
+pub use snapshot_catalog::SnapshotCatalog;
 pub use snapshot_routes::BucketOwners;
 pub use staging::ReadLocks;
 

@@ -3,6 +3,7 @@
 //! The instances are *pinned* first: each starts to keep old versions, and answers with its clock. The snapshot's
 //! timestamp is the largest answer, so it includes every commit that was acknowledged before.
 
+use super::snapshot_catalog::definitions_version;
 use super::snapshot_routes::{BucketOwners, SnapshotRoutes};
 use super::{Member, StatementScope, Transaction, WorkTarget};
 use crate::host::concurrently::{self, Task};
@@ -22,6 +23,8 @@ const UNPIN_MS: u64 = 1_000;
 const PIN_MS: u64 = 3_000;
 /// How long this instance may take to apply the Raft entries that a transaction's snapshot includes.
 const CATCH_UP_MS: u64 = 1_000;
+/// Constant schema changes must not keep a transaction from getting a snapshot.
+const REPEATS_FOR_DEFINITIONS_MAX: usize = 8;
 
 /// The snapshot of one statement. Dropping it ends it.
 pub struct StatementSnapshot {
@@ -151,16 +154,22 @@ impl StatementScope {
     pub(super) fn take_snapshot(&self, deadline: Deadline) -> Result<()> {
         self.open(deadline)?;
         let (node, transaction) = (node::get()?, &self.transaction);
+        let mut repeats = 0..REPEATS_FOR_DEFINITIONS_MAX;
         while !deadline.has_passed() {
-            let owners = BucketOwners::of(&node.state());
+            let (owners, version) = (BucketOwners::of(&node.state()), definitions_version(&node.state()));
             let Some(snapshot) = self.deliver_timestamp(self.pin_masters(deadline)?)? else { continue };
             node.raft.wait_applied(snapshot.at.index, deadline.min(Deadline::after_ms(CATCH_UP_MS)));
             // Take the snapshot again if a bucket move has ended meanwhile: it may be before or after the snapshot.
             if !owners.are_current(&node.state()) {
                 continue;
             }
+            // So may a schema change, whose definitions must be seen together with its rows.
+            let state = node.state();
+            if state.index > snapshot.at.index && definitions_version(&state) != version && repeats.next().is_some() {
+                continue;
+            }
             transaction.snapshot.set(Some(snapshot));
-            transaction.snapshot_routes.replace(Some(Rc::new(SnapshotRoutes::new(owners))));
+            transaction.snapshot_routes.replace(Some(Rc::new(SnapshotRoutes::new(owners, state))));
             let is_ordered = || super::locking::owner_of_value(&[]).is_none_or(|owner| self.has_pinned(&owner));
             transaction.global_rows.is_unordered.set(transaction.is_serializable() && !is_ordered());
             return self.check();

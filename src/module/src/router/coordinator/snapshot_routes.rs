@@ -3,7 +3,7 @@
 //! The source of a move keeps the rows for such snapshots. Writes and locks always go to the present owner, which lacks
 //! the snapshot's version of a moved row, and so reports a serialization failure.
 
-use super::{StatementScope, Transaction};
+use super::{SnapshotCatalog, StatementScope, Transaction};
 use crate::node;
 use crate::router::{self, RoutingSnapshot};
 use catalog::op::FORMAT_12;
@@ -11,6 +11,7 @@ use catalog::{Placement, Shared, State};
 use model::Result;
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// The owners of all buckets at the time of a snapshot.
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
@@ -45,16 +46,17 @@ impl BucketOwners {
     }
 }
 
-/// The owners of buckets in a transaction's snapshot, and the routes to them.
+/// The owners of buckets in a transaction's snapshot, the routes to them, and its definitions.
 pub(super) struct SnapshotRoutes {
     owners: BucketOwners,
+    catalog: Arc<SnapshotCatalog>,
     /// The routes to these owners, cached for one version of the catalog.
     cached: RefCell<Option<Rc<RoutingSnapshot>>>,
 }
 
 impl SnapshotRoutes {
-    pub fn new(owners: BucketOwners) -> Self {
-        Self { owners, cached: RefCell::default() }
+    pub fn new(owners: BucketOwners, definitions: Arc<State>) -> Self {
+        Self { owners, catalog: Arc::new(SnapshotCatalog::new(definitions)), cached: RefCell::default() }
     }
 }
 
@@ -63,6 +65,10 @@ impl Transaction {
     pub fn bucket_owners(&self) -> Option<BucketOwners> {
         self.snapshot_routes.borrow().as_ref().map(|it| it.owners.clone())
     }
+
+    pub fn snapshot_catalog(&self) -> Option<Arc<SnapshotCatalog>> {
+        self.snapshot_routes.borrow().as_ref().map(|it| Arc::clone(&it.catalog))
+    }
 }
 
 impl StatementScope {
@@ -70,7 +76,7 @@ impl StatementScope {
     pub fn read_routes(&self) -> Result<Rc<RoutingSnapshot>> {
         let present = router::get()?.routes();
         let snapshot_routes = self.transaction.snapshot_routes.borrow().clone();
-        let Some(SnapshotRoutes { owners, cached }) = snapshot_routes.as_deref() else {
+        let Some(SnapshotRoutes { owners, cached, .. }) = snapshot_routes.as_deref() else {
             return Ok(present);
         };
         if let Some(routes) = cached.borrow().as_ref().filter(|routes| routes.version == present.version) {

@@ -50,7 +50,14 @@ const STEPS_MAX: usize = 10_000;
 pub(crate) fn parse_body(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
     let (_, label) = schema.split_name(routine.sql_name());
     let types = TypeScope::of_body(routine, schema);
-    parse_routine(routine, label, &shadowing::shadowed_in_body(routine, schema), types.as_ref())
+    let shadowed = shadowing::shadowed_in_body(routine, schema);
+    match parse_routine(routine, label, &shadowed, types.as_ref()) {
+        // Only a scope can check the database in `database.schema.name`.
+        Err(error) if types.is_none() && error.sqlstate() == model::sqlstate::INVALID_SCHEMA_NAME => {
+            parse_routine(routine, label, &shadowed, Some(&TypeScope::in_path(schema, schema.search_path_in(routine))))
+        }
+        parsed => parsed,
+    }
 }
 
 fn parse_routine(

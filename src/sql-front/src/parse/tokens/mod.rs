@@ -8,6 +8,7 @@ pub(crate) mod catalog_names;
 pub(super) mod column_definitions;
 pub(super) mod conflict_targets;
 pub(crate) mod current_user;
+pub(super) mod database_names;
 pub(crate) mod empty_select;
 pub(super) mod fetch_counts;
 pub(super) mod frame_offsets;

@@ -31,9 +31,8 @@ pub(crate) fn resolve_types_and_sequences(tokens: &mut [TokenWithSpan], scope: &
         let before = tokens.get(at - 1);
         if tokens[at].token == Token::LParen {
             casts.push(word_is(before, "cast") || word_is(before, "try_cast"));
-            let is_sequence_call = word(before).is_some_and(|it| matches!(effect_of(&it), Some(Effect::Sequence(_))));
-            if is_sequence_call && let Some(offset) = constant_argument(&tokens[at..]) {
-                names.resolve_sequence(&mut tokens[at + offset]);
+            if let Some(argument) = sequence_argument(tokens, at) {
+                names.resolve_sequence(&mut tokens[argument]);
             }
         } else if tokens[at].token == Token::RParen {
             casts.pop();
@@ -59,13 +58,20 @@ fn kind_of_cast_target(before: &[TokenWithSpan]) -> NameKind {
     if word(called.next()).is_some_and(|name| populates_records(&name)) { NameKind::Relation } else { NameKind::Type }
 }
 
-fn is(token: Option<&TokenWithSpan>, expected: &Token) -> bool {
+pub(super) fn is(token: Option<&TokenWithSpan>, expected: &Token) -> bool {
     token.is_some_and(|token| token.token == *expected)
 }
 
-fn word(token: Option<&TokenWithSpan>) -> Option<String> {
+pub(super) fn word(token: Option<&TokenWithSpan>) -> Option<String> {
     let token = token?;
     if let Token::Word(word) = &token.token { Some(fold_case(&word.to_ident(token.span)).text) } else { None }
+}
+
+/// Returns the position of the string in `nextval('name')` and its kin, if their parenthesis opens at `at`.
+pub(super) fn sequence_argument(tokens: &[TokenWithSpan], at: usize) -> Option<usize> {
+    let called = word(tokens[..at].last().filter(|_| tokens[at].token == Token::LParen))?;
+    let Effect::Sequence(_) = effect_of(&called)? else { return None };
+    Some(at + constant_argument(&tokens[at..])?)
 }
 
 /// Returns the offset of the first argument after a parenthesis, if it is a string with nothing but casts around it.

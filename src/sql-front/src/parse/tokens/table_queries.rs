@@ -30,8 +30,8 @@ pub(crate) fn tables_to_selects(tokens: &mut Vec<TokenWithSpan>) {
 
 fn may_begin_query(before: &[TokenWithSpan]) -> bool {
     let Some(last) = before.last() else { return true };
-    // `INSERT INTO [schema.]name`
-    let follows_target = [3, 5].iter().any(|back| word_is(before.iter().nth_back(back - 1), "insert"));
+    // `INSERT INTO [[database.]schema.]name`
+    let follows_target = [3, 5, 7].iter().any(|back| word_is(before.iter().nth_back(back - 1), "insert"));
     matches!(last.token, Token::LParen | Token::RParen | Token::SemiColon)
         || BEFORE.iter().any(|word| word_is(Some(last), word))
         || follows_target && !word_is(Some(last), "into") && !word_is(Some(last), "on")
@@ -40,7 +40,8 @@ fn may_begin_query(before: &[TokenWithSpan]) -> bool {
 fn is_name_and_end(tokens: &[TokenWithSpan]) -> bool {
     let token = |at: usize| tokens.get(at).map_or(&Token::EOF, |token| &token.token);
     let name = usize::from(word_is(tokens.first(), "only") && matches!(token(1), Token::Word(_)));
-    let end = name + if *token(name + 1) == Token::Period { 3 } else { 1 };
+    let qualifiers = [1, 3].iter().take_while(|offset| *token(name + **offset) == Token::Period).count();
+    let end = name + 2 * qualifiers + 1;
     matches!(token(name), Token::Word(_))
         && (matches!(token(end), Token::EOF | Token::RParen | Token::SemiColon)
             || AFTER.iter().any(|word| word_is(tokens.get(end), word)))

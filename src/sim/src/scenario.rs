@@ -22,6 +22,8 @@ pub struct Options {
     pub loses_folder: bool,
     /// Whether clients also run transactions, and queries of several replicasets.
     pub has_transactions: bool,
+    /// With `has_transactions`: whether those lock tables and change the schema instead.
+    pub has_drafts: bool,
 }
 
 impl Options {
@@ -35,6 +37,7 @@ impl Options {
             has_tiers: false,
             loses_folder: false,
             has_transactions: false,
+            has_drafts: false,
         }
     }
 }
@@ -147,6 +150,18 @@ pub enum Defect {
     KeepsLocksAcrossTiers,
     /// The seal of a relocation does not wait for the commits under way.
     SwitchesDuringCommits,
+    /// The requester of a table lock skips a silent instance whose lease has not ended.
+    GrantsBeforeLeaseEnds,
+    /// A transaction commits although the catalog has discarded its draft.
+    CommitsAfterAbort,
+    /// A master accepts writes of a table that a transaction has locked.
+    IgnoresTableLocks,
+    /// A master keeps only the last successor of a table, although ROLLBACK TO may return to an earlier one.
+    DropsEarlierSuccessors,
+    /// ROLLBACK TO is proposed again with the same command, so a delayed attempt undoes later steps.
+    RepeatsRollback,
+    /// No fiber releases the records that transactions leave behind.
+    KeepsUnclaimedRecords,
 }
 
 /// The parameters of one run, drawn from its seed. Times are in microseconds of the simulated clock.

@@ -30,6 +30,7 @@ impl Total for ClusterReport {
         self.lost_folders += one.lost_folders;
         self.refused_callers += one.refused_callers;
         self.transactions += one.transactions;
+        self.drafts += one.drafts;
     }
 
     fn virtual_us(&self) -> u64 {
@@ -98,6 +99,17 @@ fn invariants_hold_with_transactions_during_moves_between_tiers() {
     let total = run_seeds(first, count, |seed, is_traced| run(Options { is_traced, ..options(seed) }));
     let rarest = total.seals.min(total.transactions.across_relocations).min(total.transactions.two_phase);
     assert!(count < 40 || rarest > count, "{total:?}");
+}
+
+#[test]
+fn invariants_hold_with_table_locks_and_drafts() {
+    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 40));
+    let options = |seed| Options { has_transactions: true, has_drafts: true, ..Options::new(seed) };
+    let total = run_seeds(first, count, |seed, is_traced| run(Options { is_traced, ..options(seed) }));
+    let counts = total.drafts;
+    let rarest = counts.commits.min(counts.copies).min(counts.rollbacks).min(4 * counts.lost).min(total.crashes);
+    assert!(count < 40 || rarest > count && counts.locks.min(counts.reads) > 5 * count, "{total:?}");
+    assert_eq!(run(options(first)).ok(), run(Options { is_traced: true, ..options(first) }).ok());
 }
 
 #[test]

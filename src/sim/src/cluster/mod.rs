@@ -44,5 +44,5 @@ mod tiers;
 mod transactions;
 mod world;
 
-pub use transactions::TransactionCounts;
+pub use transactions::{DraftCounts, TransactionCounts};
 pub use world::{ClusterReport, run};

@@ -40,6 +40,7 @@ impl World {
         self.check_lists()?;
         self.check_tasks()?;
         self.check_history_of_transactions()?;
+        self.check_history_of_drafts()?;
         Ok(true)
     }
 
@@ -114,7 +115,7 @@ impl World {
             let Some(record) = node.process().and_then(|process| process.catalog_entry()) else { continue };
             let other = first.entry(record.replicaset.clone()).or_insert(node);
             let (mine, theirs) = (&node.disk.image.store, &other.disk.image.store);
-            if mine.clock != theirs.clock || mine.lists != theirs.lists {
+            if mine.clock != theirs.clock || mine.lists != theirs.lists || mine.spaces != theirs.spaces {
                 return Some(format!(
                     "i{} has {} and i{} {}, or other rows",
                     node.number, mine.clock, other.number, theirs.clock

@@ -76,6 +76,15 @@ impl ClusterScenario {
         Self { faults_every_us, faulty_us, clients_every_us: 40_000, operator_every_us: 1_200_000, ..self }
     }
 
+    /// A step of a draft needs all masters and many entries, so faults are rarer, and links and disks are better.
+    pub fn with_drafts(mut self) -> Self {
+        self.quality.delay_max_us = self.quality.delay_max_us.min(3_000);
+        self.quality.loss_permille /= 4;
+        self.quality.straggler_permille /= 4;
+        self.disk_latency_max_us = self.disk_latency_max_us.min(2_000);
+        Self { faulty_us: 12_000_000, faults_every_us: 2 * self.faults_every_us, clients_every_us: 200_000, ..self }
+    }
+
     /// Gives a run with transactions two tiers. Faults are rarer, so that relocations finish within its short time.
     pub fn with_relocations(mut self) -> Self {
         self.tier.replication_factor = 2;

@@ -3,9 +3,9 @@
 //!
 //! The value of a key is the ordered list of its writes, so a read returns the key's whole history.
 
-use model::TransactionId;
+use model::{TableId, TransactionId};
 use replication::Vclock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use transactions::record::{Decision, PreparedHead};
 
 pub type Key = u64;
@@ -46,6 +46,10 @@ pub enum Change {
     Prepared(TransactionId, Option<Box<PreparedRecord>>),
     /// Writes or deletes the decision of a home.
     Decided(TransactionId, Option<Decision>),
+    /// Creates a space with these rows, or drops it.
+    Space(TableId, Option<BTreeSet<WriteId>>),
+    /// Adds a row to a space, if that exists.
+    Insert(TableId, WriteId),
     /// The changes of one box transaction, which replicas get all or none of.
     Atomic(Vec<Change>),
 }
@@ -60,6 +64,8 @@ pub struct Store {
     pub clock: Vclock,
     pub log: Vec<Row>,
     pub lists: BTreeMap<Key, Vec<WriteId>>,
+    /// The rows of the tables that drafts change.
+    pub spaces: BTreeMap<TableId, BTreeSet<WriteId>>,
     pub members: BTreeMap<u32, String>,
     pub prepared: BTreeMap<TransactionId, PreparedRecord>,
     pub decisions: BTreeMap<TransactionId, Decision>,
@@ -108,6 +114,9 @@ impl Store {
             Change::Prepared(id, None) => _ = self.prepared.remove(id),
             Change::Decided(id, Some(decision)) => _ = self.decisions.insert(*id, decision.clone()),
             Change::Decided(id, None) => _ = self.decisions.remove(id),
+            Change::Space(id, Some(rows)) => _ = self.spaces.insert(*id, rows.clone()),
+            Change::Space(id, None) => _ = self.spaces.remove(id),
+            Change::Insert(id, row) => _ = self.spaces.get_mut(id).map(|rows| rows.insert(*row)),
             Change::Atomic(changes) => changes.iter().for_each(|change| self.apply_change(change)),
         }
     }

@@ -7,10 +7,10 @@ use super::raft::RaftInput;
 use super::rows::OnNoNewRows;
 use super::scenario::ClusterScenario;
 use super::store::Key;
-use super::transactions::{MessageStream, Scheduler, SpawnedFiber, TransactionCounts};
+use super::transactions::{DraftCounts, MessageStream, Scheduler, SpawnedFiber, TransactionCounts};
 use crate::invariants::{
-    AcknowledgedWritesSurvive, Agreement, CheckResult, CommittedEntriesAgree, Durability, ExactlyOnce,
-    FailureDetectorAccuracy, InSync, Liveness, MaxRedundancy, OneLeader, OneMaster, OneOwner, Quiescence,
+    AcknowledgedWritesSurvive, Agreement, CheckResult, CommittedEntriesAgree, DraftHistory, Durability, ExactlyOnce,
+    Exclusion, FailureDetectorAccuracy, InSync, Liveness, MaxRedundancy, OneLeader, OneMaster, OneOwner, Quiescence,
     ReferentialIntegrity, RowsInAssignedTier, TransactionHistory,
 };
 use crate::network::{LinkQuality, Network};
@@ -72,6 +72,7 @@ pub struct ClusterReport {
     pub lost_folders: u64,
     pub refused_callers: u64,
     pub transactions: TransactionCounts,
+    pub drafts: DraftCounts,
 }
 
 #[derive(Clone, Debug)]
@@ -165,6 +166,8 @@ pub struct ClusterInvariants {
     pub quiescence: Quiescence,
     pub history: TransactionHistory,
     pub references: ReferentialIntegrity,
+    pub drafts: DraftHistory,
+    pub exclusion: Exclusion,
 }
 
 pub struct World {
@@ -237,6 +240,7 @@ impl World {
         let terms = match (options.has_tiers, options.has_transactions) {
             (false, false) => terms,
             (true, false) => terms.with_tiers(&mut rng),
+            (false, true) if options.has_drafts => terms.with_transactions(&mut rng).with_drafts(),
             (false, true) => terms.with_transactions(&mut rng),
             (true, true) => terms.with_transactions(&mut rng).with_relocations(),
         };
@@ -454,6 +458,7 @@ impl World {
         self.relocate(number)?;
         self.check_masters()?;
         self.check_transactions(number);
+        self.maintain_drafts(number)?;
         if self.options.has_programs {
             self.run_role(number)?;
         }
@@ -578,6 +583,10 @@ impl World {
             }
             Message::Fence { replicaset, term, reach } => self.fence(to, &replicaset, term, reach),
             Message::Follow { replicaset, term, peers } => self.follow(to, &replicaset, Upstream { term, peers }),
+            Message::Schema { id } if self.options.has_drafts => {
+                self.spawn(to, async move |fiber| _ = fiber.build_spaces(id).await);
+                Ok(())
+            }
             Message::Schema { id } => {
                 self.change_schema(to, id);
                 Ok(())

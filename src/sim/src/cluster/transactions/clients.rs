@@ -75,10 +75,14 @@ impl World {
         if all.tables.is_none() {
             return Ok(());
         }
-        if all.clients < CLIENTS_MAX {
+        let has_drafts = self.options.has_drafts;
+        if all.clients < if has_drafts { 1 } else { CLIENTS_MAX } {
             all.clients += 1;
             self.spawn(number, async move |fiber| {
-                fiber.run_client(Rng::new(seed)).await;
+                match has_drafts {
+                    true => fiber.run_draft_client(Rng::new(seed)).await,
+                    false => fiber.run_client(Rng::new(seed)).await,
+                }
                 fiber.state(|all| all.clients -= 1);
             });
         }
@@ -103,6 +107,12 @@ impl World {
                 ("locks", participants.locks.iter_from(&[]).count()),
                 ("snapshots", all.snapshots.len()),
                 ("prepared transactions", process.store.prepared.len()),
+                ("records of transactions", process.state.transactions.all.len()),
+                ("table locks", process.state.transactions.locks.len()),
+                (
+                    "spaces without a table",
+                    process.store.spaces.keys().filter(|id| process.state.table_by_id(**id).is_none()).count(),
+                ),
                 ("decisions", process.store.decisions.len()),
             ];
             let (what, count) = counts.into_iter().find(|(_, count)| *count > 0)?;

@@ -103,11 +103,11 @@ impl CoordinatorHost for SimulatedHost<CoordinatorRole<'_, '_>> {
     }
 
     fn has_global_rows(&self) -> bool {
-        self.has_global_changes()
+        self.role.global_row.is_some()
     }
 
     fn has_global_changes(&self) -> bool {
-        self.role.global_row.is_some()
+        self.has_global_rows() || self.role.transaction.borrow().has_record
     }
 
     async fn check_locked_global_rows(&self, _: u64) -> Result<()> {
@@ -120,10 +120,13 @@ impl CoordinatorHost for SimulatedHost<CoordinatorRole<'_, '_>> {
     }
 
     async fn propose_commit(&self, prepared_after: Option<u64>, _: u64) -> Result<u64> {
-        let (id, (key, old)) = (self.id(), self.role.global_row.expect("only global changes are proposed"));
+        let id = self.id();
         self.fiber.world(|world| world.before_global_commit(self.fiber.number));
         let prepared = prepared_after.map(|index| PreparedTransaction { id, index });
-        self.fiber.propose_global_row(id.number, key, old, prepared).await
+        match self.role.global_row {
+            Some((key, old)) => self.fiber.propose_global_row(id.number, key, old, prepared).await,
+            None => self.fiber.commit_record(id, prepared).await,
+        }
     }
 
     fn spawn_finish(&self, index: u64, replicasets: Vec<ReplicasetName>) {

@@ -41,6 +41,8 @@ pub struct Transaction<'f> {
     pub snapshot: Option<SnapshotRef>,
     snapshots_taken: u32,
     pub may_have_committed: bool,
+    /// Whether it may have a record in the catalog, so that the Raft log decides its commit.
+    pub has_record: bool,
 }
 
 impl<'f> Transaction<'f> {
@@ -57,6 +59,7 @@ impl<'f> Transaction<'f> {
             snapshot: None,
             snapshots_taken: 0,
             may_have_committed: false,
+            has_record: false,
         }
     }
 
@@ -70,7 +73,7 @@ impl<'f> Transaction<'f> {
             .await;
     }
 
-    fn context(&mut self, to: u64, snapshot: Option<SnapshotRef>) -> Context {
+    pub fn context(&mut self, to: u64, snapshot: Option<SnapshotRef>) -> Context {
         let member = self.members.entry(to).or_default();
         member.needs_release = true;
         Context {
@@ -86,7 +89,7 @@ impl<'f> Transaction<'f> {
     }
 
     /// Returns the master of a replicaset, and records it as a member.
-    fn member_of(&mut self, replicaset: ReplicasetName) -> Result<u64> {
+    pub fn member_of(&mut self, replicaset: ReplicasetName) -> Result<u64> {
         let master = self.fiber.process(|process| process.master_of(&replicaset))?;
         let is_earlier = |(other, member): (&u64, &Member)| {
             *other != master && member.holdings.has_locks && member.replicaset.as_ref() == Some(&replicaset)

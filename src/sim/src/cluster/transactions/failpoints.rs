@@ -24,11 +24,11 @@ impl World {
         self.lags.get(&(to, stream)).copied().filter(|until_us| *until_us > self.now_us)
     }
 
-    fn is_fault_due(&mut self, one_in: u64) -> bool {
+    pub fn is_fault_due(&mut self, one_in: u64) -> bool {
         !self.is_healed() && self.rng.chance(1, one_in)
     }
 
-    fn lag(&mut self, number: u64, stream: MessageStream, lag_us: u64) {
+    pub fn lag(&mut self, number: u64, stream: MessageStream, lag_us: u64) {
         self.trace.log(self.now_us, || format!("i{number} lags on {stream:?} for {} ms", lag_us / 1000));
         self.lags.insert((number, stream), self.now_us + lag_us);
         self.invariants.accuracy.record_disk_stall(self.now_us + lag_us);

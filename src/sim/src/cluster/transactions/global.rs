@@ -17,15 +17,13 @@ use crate::cluster::world::World;
 use crate::invariants::history::RowVersion;
 use crate::scenario::Defect;
 use catalog::global_commits::{GlobalTableWrite, PreparedTransaction};
-use catalog::{Instance, Op, Setting, State};
-use model::{Code, Error, InstanceName, ReplicasetName, Result, Timestamp, TransactionId};
+use catalog::{Instance, Op};
+use governor::instance::OfflineLeases;
+use model::{Code, Error, ReplicasetName, Result, Timestamp, TransactionId};
 use std::collections::BTreeMap;
 use transactions::intents::serialization_error;
 use transactions::protocol::Request;
 
-/// The margins with which a writer waits for the lease of an offline instance.
-const DRIFT: u64 = 20;
-const PROPAGATION_US: u64 = 200_000;
 /// How long a committed write waits for the other instances.
 const EVERYWHERE_US: u64 = 5_000_000;
 const FINISH_ATTEMPTS_MAX: usize = 10;
@@ -34,25 +32,14 @@ const FINISH_ATTEMPTS_MAX: usize = 10;
 pub struct GlobalState {
     pub rows: BTreeMap<Key, RowVersion>,
     /// Counts the times that the lease has expired. `caught_up_in` is its value at the last read through Raft.
-    expirations: u64,
+    pub expirations: u64,
     caught_up_in: Option<u64>,
     /// Whether each pending read through Raft has completed.
     reads: BTreeMap<u64, bool>,
     /// By transaction number, the outcome of the commit entry or the abort entry that a fiber is waiting for.
     commits: BTreeMap<u64, Option<Result<u64>>>,
     aborts: BTreeMap<u64, bool>,
-    /// For each offline instance, the time on this instance's clock at which it has no lease any more.
-    offline: BTreeMap<InstanceName, u64>,
-}
-
-impl GlobalState {
-    pub fn note_offline_instances(&mut self, state: &State, clock_us: u64) {
-        let lease_us = state.settings.integer_as_usize(Setting::LeaseMs) as u64 * 1_000;
-        let offline = state.topology.instances.values().filter(|it| it.state == catalog::InstanceState::Offline);
-        let end_us =
-            |name| self.offline.get(name).copied().unwrap_or(clock_us + lease_us + lease_us / DRIFT + PROPAGATION_US);
-        self.offline = offline.map(|it| (it.name.clone(), end_us(&it.name))).collect();
-    }
+    pub offline: OfflineLeases,
 }
 
 impl InstanceState {
@@ -64,6 +51,7 @@ impl InstanceState {
 impl World {
     /// Handles an entry that the catalog of an instance has applied or rejected.
     pub fn on_transaction_entry(&mut self, number: u64, index: u64, op: &Op, outcome: &catalog::Outcome) {
+        self.on_draft_entry(number, op, outcome);
         let Some(process) = self.nodes.get_mut(&number).and_then(Node::process_mut) else { return };
         let (global, history) = (&mut process.transactions.global, &mut self.invariants.history);
         match op {
@@ -109,7 +97,7 @@ impl World {
 }
 
 impl Fiber {
-    fn propose(&self, op: Op) {
+    pub fn propose(&self, op: Op) {
         self.require(self.world(|world| world.propose(self.number, op)));
     }
 
@@ -152,12 +140,11 @@ impl Fiber {
         Err(Error::new(Code::Unknown, "the write has not reached all instances"))
     }
 
-    fn instances_with_leases(&self) -> Vec<u64> {
+    pub fn instances_with_leases(&self) -> Vec<u64> {
         let clock_us = self.world(|world| world.local_time_us(self.number));
         self.process(|process| {
             let offline = &process.transactions.global.offline;
-            let may_read =
-                |it: &&Instance| it.is_online() || offline.get(&it.name).is_some_and(|end_us| clock_us < *end_us);
+            let may_read = |it: &&Instance| offline.may_have_lease(it, clock_us * 1_000);
             process.state.topology.instances.values().filter(may_read).map(|it| number_of(it.name.as_str())).collect()
         })
     }

@@ -2,6 +2,7 @@
 //!
 //! The defects of the protocol are planted here and in `commit`, as methods that break their contract.
 
+use super::drafts::inserts_of;
 use super::fibers::Fiber;
 use super::instance::InstanceState;
 use super::log::rows_of;
@@ -248,7 +249,7 @@ impl ParticipantHost for SimulatedHost<ParticipantRole> {
         self.fiber.world(|world| world.invariants.history.record_timestamp(id.number, decision.at));
         let is_distributed = !decision.participants.is_empty();
         let record = is_distributed.then(|| Change::Decided(id, Some(decision.clone())));
-        self.fiber.write(&rows_of(intents), decision.at, record.into_iter().collect()).await?;
+        self.fiber.write(&rows_of(intents), decision.at, inserts_of(intents).chain(record).collect()).await?;
         if is_distributed && self.fiber.has_defect(Defect::TellsOutcomeEarly) {
             deliver(self, id, decision.clone());
         }
@@ -267,7 +268,7 @@ impl ParticipantHost for SimulatedHost<ParticipantRole> {
                 }
             }
         }
-        self.fiber.write(&rows, at, vec![Change::Prepared(id, None)]).await
+        self.fiber.write(&rows, at, inserts_of(&intents).chain([Change::Prepared(id, None)]).collect()).await
     }
 
     fn check_in_sync(&self) -> Result<()> {

@@ -1,5 +1,6 @@
 //! The in-memory state of transactions on a process, and its updates after catalog changes, moves and plain writes.
 
+use super::drafts::{self, DraftState};
 use super::global::GlobalState;
 use super::messages::Reply;
 use super::tables::{self, Tables, is_global};
@@ -69,6 +70,7 @@ pub struct InstanceState {
     pub clients: usize,
     pub replies: BTreeMap<CallId, Option<Reply>>,
     pub global: GlobalState,
+    pub drafts: DraftState,
 }
 
 impl InstanceState {
@@ -211,12 +213,15 @@ impl Process {
         let all = &mut self.transactions;
         for (id, (head, entries)) in &self.store.prepared {
             let layout = all.tables()?.sharded;
+            let layout_of = |table| {
+                if table == layout.table.id { Some(layout.clone()) } else { drafts::layout_of(&self.state, table) }
+            };
             all.track(*id, 0).in_flight = Some(Rc::clone(&all.in_flight));
             let participants = &mut *all.participants.borrow_mut();
             participants.join(*id, 0);
             let mut reader = Reader::new(entries);
             while !reader.is_empty() {
-                restore_entry(&mut reader, participants, *id, |_| Some((layout.clone(), 0)))?;
+                restore_entry(&mut reader, participants, *id, |table| Some((layout_of(table)?, 0)))?;
             }
             restore_prepared_state(participants, *id, head.clone())?;
         }
@@ -236,7 +241,8 @@ impl World {
         let (options, clock_us) = (self.options, self.local_time_us(number));
         let Some(process) = self.process(number).filter(|_| options.has_transactions) else { return Ok(()) };
         process.transactions.tables = Tables::of(&process.state, process.transactions.tables.take());
-        process.transactions.global.note_offline_instances(&process.state, clock_us);
+        process.transactions.global.offline.update(&process.state, clock_us * 1_000);
+        process.update_own_records();
         let term = process.master_term().filter(|_| process.is_writable);
         if std::mem::replace(&mut process.transactions.term, term) != term {
             let all = &mut process.transactions;

@@ -1,7 +1,7 @@
 //! Writes the rows and the records of a commit to a master's log, and waits for its replicas.
 
 use super::fibers::Fiber;
-use super::tables;
+use super::{drafts, tables};
 use crate::cluster::node::{OnDurable, Process};
 use crate::cluster::store::{Change, Key};
 use crate::invariants::history::RowVersion;
@@ -13,7 +13,7 @@ const ACK_US: u64 = 3_000_000;
 
 pub fn rows_of(intents: &[TableIntents]) -> Vec<(Key, RowVersion)> {
     let mut rows = Vec::new();
-    for intents in intents {
+    for intents in intents.iter().filter(|it| !drafts::is_changed_by_drafts(&it.rows.borrow().layout().table)) {
         rows.extend(intents.rows.borrow().after(&[]).map(|(_, version)| tables::parse(&version.tuple)));
     }
     rows

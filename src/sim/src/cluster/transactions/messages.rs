@@ -1,5 +1,6 @@
 //! Requests and replies between coordinators and participants. Each carries its sender's logical clock.
 
+use super::drafts::TableCall;
 use super::fibers::Fiber;
 use crate::cluster::message::{CallId, Message};
 use crate::cluster::node::{Process, number_of};
@@ -8,6 +9,7 @@ use crate::cluster::world::World;
 use crate::invariants::history::RowVersion;
 use crate::scenario::Defect;
 use model::{Code, Error, ReplicasetName, Result, Timestamp, Validity};
+use std::collections::BTreeSet;
 use transactions::commit::Holdings;
 use transactions::protocol::{Context, Request, Response, unexpected_response};
 
@@ -24,12 +26,15 @@ pub enum Call {
     Read { context: Option<Context>, keys: Vec<Key>, applied: u64 },
     /// Waits until the receiver has applied a Raft entry.
     CatchUp(u64),
+    /// A request about a table that drafts change.
+    Table(Option<Context>, TableCall),
 }
 
 #[derive(Clone, Debug)]
 pub enum Answer {
     Protocol(Response),
     Rows(Vec<(Key, RowVersion)>, Validity),
+    Space(BTreeSet<WriteId>),
 }
 
 impl Answer {

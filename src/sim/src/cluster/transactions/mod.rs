@@ -12,6 +12,7 @@
 //! | `host`, `log` | what a participant's steps of a commit run on |
 //! | `coordinator`, `commit`, `global` | snapshots and statements; the host of a commit; the global table |
 //! | `cascades` | a foreign key with ON UPDATE CASCADE |
+//! | `drafts` | table locks, and schema changes in transactions |
 //! | `failpoints` | faults at the steps of a commit |
 //! | `clients` | the workload, and what it reports to the invariants |
 
@@ -19,6 +20,7 @@ mod cascades;
 mod clients;
 mod commit;
 mod coordinator;
+mod drafts;
 mod failpoints;
 mod fibers;
 mod global;
@@ -32,6 +34,7 @@ mod tables;
 mod validation;
 
 pub use clients::TransactionCounts;
+pub use drafts::DraftCounts;
 pub use failpoints::MessageStream;
 pub use fibers::{Scheduler, SpawnedFiber};
 pub use instance::InstanceState;

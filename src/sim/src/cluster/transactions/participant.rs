@@ -200,7 +200,7 @@ impl Fiber {
     pub async fn serve(&self, call: &Call, deadline_us: u64) -> Reply {
         let context = match call {
             Call::Protocol(Request::Pin { context, .. }) | Call::Lock { context, .. } => Some(context),
-            Call::Read { context, .. } => context.as_ref(),
+            Call::Read { context, .. } | Call::Table(context, _) => context.as_ref(),
             Call::Protocol(_) | Call::CatchUp(_) => None,
         };
         let now_us = self.now_us();
@@ -211,6 +211,7 @@ impl Fiber {
             Call::Protocol(request) => self.serve_request(request, deadline_us).await,
             Call::Lock { context, key, write } => self.lock_row(context, *key, *write, deadline_us).await,
             Call::Read { context, keys, applied } => self.read(context.as_ref(), keys, *applied, deadline_us).await,
+            Call::Table(context, call) => self.serve_table(context.as_ref(), call, deadline_us).await,
             Call::CatchUp(index) => self.await_entry(*index, deadline_us).await.map(|()| DONE),
         };
         // The transaction may have ended while the request waited for replicas.

@@ -103,9 +103,11 @@ impl World {
 
     /// Proposes the next table that is missing.
     pub fn create_tables_of_transactions(&mut self) -> CheckResult {
+        let drafted = if self.options.has_drafts { &super::drafts::TABLES[..] } else { &[] };
         let Some(leader) = self.leader() else { return Ok(()) };
         let Some(process) = self.process(leader).filter(|it| it.state.schema.pending.is_none()) else { return Ok(()) };
-        let Some(name) = [SHARDED, GLOBAL].into_iter().find(|name| operable(&process.state, name).is_none()) else {
+        let mut names = drafted.iter().copied().chain([SHARDED, GLOBAL]);
+        let Some(name) = names.find(|name| operable(&process.state, name).is_none()) else {
             return Ok(());
         };
         let columns = ["id", "length", "last"].map(|name| Column::new(name, ColumnType::BigInt, false)).into();
@@ -115,7 +117,8 @@ impl World {
 
     /// Creates or drops an index of one of the tables, which changes its version.
     pub fn change_tables_of_transactions(&mut self) -> CheckResult {
-        let name = if self.rng.chance(2, 3) { SHARDED } else { GLOBAL };
+        let [often, rarely] = if self.options.has_drafts { super::drafts::TABLES } else { [SHARDED, GLOBAL] };
+        let name = if self.rng.chance(2, 3) { often } else { rarely };
         let Some(leader) = self.leader() else { return Ok(()) };
         let Some(found) = self.process(leader).and_then(|process| operable(&process.state, name)) else {
             return Ok(());

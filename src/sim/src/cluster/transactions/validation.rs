@@ -13,6 +13,9 @@ use transactions::protocol::TRANSACTION_SNAPSHOT;
 impl Fiber {
     /// Checks that a transaction's locks and intents are valid for the present definition of their table.
     pub fn check_definitions(&self, id: TransactionId) -> Result<()> {
+        if self.world(|world| world.options.has_drafts) {
+            return self.process(|process| process.check_undrafted_tables(id));
+        }
         if !self.has_defect(Defect::KeepsLocksAcrossTiers) {
             self.process(|process| process.check_held_tables(id))?;
         }

@@ -37,6 +37,11 @@ pub trait CommittedRows {
     fn check_table_writable(&self, _: &Layout) -> Result<()> {
         Ok(())
     }
+    /// The memory that the intents of all transactions may take, if this one is a load, which may exceed its own limit.
+    /// Must not yield.
+    fn load_bytes_max(&self) -> Result<Option<usize>> {
+        Ok(None)
+    }
     /// Called after a lock is taken. Waits for writes outside transactions that began before it.
     fn on_lock(&self, name: &[u8]) -> Result<()>;
     /// Whether the transaction may write a bucket that is closed for a move.
@@ -266,12 +271,11 @@ impl<C: CommittedRows> Attempt<'_, C> {
             return Ok(());
         };
         let mut participants = self.participants.borrow_mut();
-        let participant = participants.active(self.id).map_err(|error| self.fail(error))?;
+        let admitted = participants.admit_row(self.id, tuple.len(), || self.committed.load_bytes_max());
+        let participant = admitted.and_then(|()| participants.active(self.id)).map_err(|error| self.fail(error))?;
         let position = participant.position().intents;
         let version = Version { tuple, exists: new.is_some() };
-        participant
-            .write(&row.layout, row.truncation, row.key[..].into(), version)
-            .map_err(|error| self.fail(error))?;
+        participant.write(&row.layout, row.truncation, row.key[..].into(), version);
         if is_reported {
             self.events.borrow_mut().push((position, RowEvent { table: table.id, old, new }));
         }

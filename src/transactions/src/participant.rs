@@ -19,8 +19,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// The maximum memory of one transaction's intents on one master.
+/// The memory that the intents of any transaction may take on one master.
 pub const INTENT_BYTES_MAX: usize = 256 << 20;
+/// A load gets further memory in such steps.
+const LOAD_STEP_BYTES: usize = 32 << 20;
 
 /// The most changes of one table that `Participant::rows_before` goes through, because it does not yield.
 const REPLAYED_CHANGES_MAX: usize = 100_000;
@@ -78,6 +80,8 @@ pub struct Participant {
     pub waiting: Option<(Key, LockMode)>,
     /// Requests with a lower command number were given up by the coordinator.
     pub command_min: u32,
+    /// The memory beyond `INTENT_BYTES_MAX` that its intents have been granted.
+    load_bytes: usize,
     lock_log: Vec<(Key, Option<LockMode>)>,
     intent_log: Vec<(TableId, Key, Option<Version>)>,
     commands: Vec<(u32, UndoPosition)>,
@@ -179,19 +183,11 @@ impl Participant {
     }
 
     /// Sets the uncommitted version of a row.
-    ///
-    /// Errors: `LimitExceeded`.
-    pub fn write(&mut self, layout: &Arc<Layout>, truncation: u64, key: Key, version: Version) -> Result<()> {
-        if self.intent_bytes() + version.tuple.len() > INTENT_BYTES_MAX {
-            let mib = INTENT_BYTES_MAX >> 20;
-            let message = format!("the transaction changes more than {mib} MiB of rows on one replicaset");
-            return Err(Error::new(Code::LimitExceeded, message).with_hint("split the work into several transactions"));
-        }
+    pub fn write(&mut self, layout: &Arc<Layout>, truncation: u64, key: Key, version: Version) {
         let table = layout.table.id;
         let new = || TableIntents { rows: Rc::new(RefCell::new(Overlay::new(Arc::clone(layout)))), truncation };
         let previous = self.intents.entry(table).or_insert_with(new).rows.borrow_mut().set(key.clone(), Some(version));
         self.intent_log.push((table, key, previous));
-        Ok(())
     }
 
     /// Undoes up to `steps` intents after a position. Returns whether it has reached the position.
@@ -269,6 +265,30 @@ impl Participants {
     /// Like `get`, for a transaction that has not begun to commit or end.
     pub fn active(&mut self, id: TransactionId) -> Result<&mut Participant> {
         self.open.get_mut(&id).filter(|participant| participant.phase == Phase::Active).ok_or_else(lost_error)
+    }
+
+    /// Checks that a transaction may write a row of this size. `load_bytes_max` is as in `CommittedRows`.
+    ///
+    /// Errors: `LimitExceeded`; `Conflict`.
+    pub fn admit_row(
+        &mut self,
+        id: TransactionId,
+        bytes: usize,
+        load_bytes_max: impl FnOnce() -> Result<Option<usize>>,
+    ) -> Result<()> {
+        let participant = self.active(id)?;
+        let granted = INTENT_BYTES_MAX + participant.load_bytes;
+        if participant.intent_bytes() + bytes <= granted {
+            return Ok(());
+        }
+        let (taken, step) = (self.open.values().map(Participant::intent_bytes).sum::<usize>(), bytes + LOAD_STEP_BYTES);
+        let hint = match load_bytes_max()? {
+            Some(bytes_max) if taken + step <= bytes_max => return self.active(id).map(|it| it.load_bytes += step),
+            Some(_) => "split the work into several transactions, or start the instances with more memtx_memory",
+            None => "split the work into several transactions",
+        };
+        let message = format!("the transaction changes more than {} MiB of rows on one replicaset", granted >> 20);
+        Err(Error::new(Code::LimitExceeded, message).with_hint(hint))
     }
 
     pub fn join(&mut self, id: TransactionId, started_us: i64) -> &mut Participant {

@@ -74,5 +74,6 @@ pub fn restore_entry(
     let key = crud::ordered_key::KeyFormat::of_primary_key(&layout).encode_tuple(tuple);
     let name = LockName { bucket: crud::row::bucket_of_stored(tuple)?, table, index: 0, key: &key }.encode();
     participants.try_lock(id, &name, mode)?;
-    participants.get(id)?.write(&layout, truncation, key.into(), Version { tuple: tuple.into(), exists })
+    participants.get(id)?.write(&layout, truncation, key.into(), Version { tuple: tuple.into(), exists });
+    Ok(())
 }

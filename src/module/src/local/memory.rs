@@ -57,6 +57,11 @@ pub fn taken_bytes() -> Result<u64> {
     stats().map(|memory| memory.taken() as u64)
 }
 
+/// The bytes of `memtx_memory` that new rows may take.
+pub fn free_bytes() -> Result<usize> {
+    new_forecast().map(|forecast| usize::try_from(forecast.bytes_left(Priority::Growth)).unwrap_or(0))
+}
+
 /// Returns recent statistics of a space; None unless it is on memtx.
 pub fn space_stats(space: TableId) -> Result<Option<SpaceStats>> {
     if let Some(known) = SPACES.with_borrow(|spaces| spaces.get(&space).copied()) {

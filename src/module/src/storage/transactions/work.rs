@@ -6,7 +6,8 @@ use super::locks::VinylWrite;
 use super::reads::Visibility;
 use super::{Transactions, probe};
 use crate::host::{Deadline, Space, TimeSlice, fiber, tuple};
-use crate::local::box_cfg;
+use crate::local::{box_cfg, memory};
+use crate::node;
 use crate::replication::acks;
 use crate::storage::{self, Storage, TableSet, select, spaces};
 use crud::Layout;
@@ -100,6 +101,12 @@ impl CommittedRows for CommittedStorageRows<'_> {
         let has_rows = || self.visibility.own_rows(layout.table.id).is_some();
         storage::table_locks::check_writer(Some(self.context.id), &layout.table)
             .or_else(|it| if has_rows() { Ok(()) } else { Err(it) })
+    }
+
+    /// A restore or a migration cannot be split. Its commit needs memtx for both its record and its rows.
+    fn load_bytes_max(&self) -> Result<Option<usize>> {
+        let has_draft = node::get()?.state().transactions.draft_of(self.context.id).is_some();
+        has_draft.then(|| memory::free_bytes().map(|bytes| bytes / 2)).transpose()
     }
 
     fn on_lock(&self, name: &[u8]) -> Result<()> {

@@ -13,6 +13,11 @@ impl<T> Shared<T> {
         Self(Arc::new(value))
     }
 
+    /// Whether both refer to one value in memory.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// Returns a reference to the value that can outlive the state.
     pub fn arc(&self) -> Arc<T> {
         Arc::clone(&self.0)

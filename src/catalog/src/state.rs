@@ -141,7 +141,7 @@ impl State {
 
     /// Checks the invariants within the current database.
     fn check_definitions(&self) -> std::result::Result<(), String> {
-        for (name, table) in &self.schema.tables {
+        for (name, table) in self.schema.tables.iter() {
             ensure(table.location.database == self.database(), &|| format!("table \"{name}\" has a wrong database"))?;
             ensure(table.name == *name, &|| format!("table \"{name}\" has a wrong name"))?;
             let sequences = table.columns.iter().filter_map(|column| column.generated.as_ref()?.sequence());

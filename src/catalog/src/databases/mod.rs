@@ -13,7 +13,7 @@ use crate::{Access, Schema, SequenceState, Sequences, Shared, State};
 use model::{Code, DatabaseId, Error, Result, SequenceId, Table, TableId, sqlstate};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::swap;
 use std::sync::LazyLock;
 
@@ -142,7 +142,16 @@ impl State {
 
     /// Looks up a table of any database.
     pub fn table_by_id(&self, id: TableId) -> Option<&Shared<Table>> {
-        self.all_tables().find(|table| table.id == id)
+        self.schemas().find_map(|(_, schema)| schema.table_by_id(id))
+    }
+
+    /// Like `Tables::changed_since`, for all databases.
+    pub fn tables_changed_since(&self, before: &State) -> BTreeSet<TableId> {
+        let databases: BTreeSet<_> = self.schemas().chain(before.schemas()).map(|(id, _)| id).collect();
+        databases
+            .into_iter()
+            .flat_map(|id| self.schema_in(id).tables.changed_since(&before.schema_in(id).tables))
+            .collect()
     }
 
     /// The table that now has the database and the name of this definition.

@@ -22,7 +22,9 @@ impl State {
     pub(super) fn as_template(&self) -> Result<State> {
         let mut template = self.clone();
         template.drop_temporary_schemas()?;
-        template.schema.make_mut().tables.retain(|_, table| !table.is_internal());
+        for internal in self.schema.tables.values().filter(|table| table.is_internal()) {
+            template.schema.make_mut().tables.remove(&internal.name);
+        }
         Ok(template)
     }
 }
@@ -83,10 +85,11 @@ impl NewIds {
     pub fn copy_definitions(&self, template: &State) -> Definitions {
         let mut schema = Schema::clone(&template.schema);
         schema.swap_cluster_fields(&mut Schema::default());
-        schema.tables.values_mut().for_each(|table| *table = Shared::new(self.copy_table(table)));
+        schema.tables =
+            schema.tables.iter().map(|(name, it)| (name.clone(), Shared::new(self.copy_table(it)))).collect();
         schema.routines.values_mut().for_each(|routine| routine.make_mut().version = self.version);
         schema.comments = self.by_new_table(&schema.comments);
-        schema.index_id_last = self.by_new_table(&schema.index_id_last);
+        schema.index_id_last = Shared::new(self.by_new_table(&schema.index_id_last));
         schema.object_comments = schema.object_comments.into_iter().map(|(on, all)| (self.object(&on), all)).collect();
         Definitions { schema: Shared::new(schema), sequences: Shared::new(self.copy_sequences(&template.sequences)) }
     }

@@ -29,6 +29,7 @@ use crate::apply::{Change, Changes, conflict};
 use crate::op::{FORMAT_WITH_DRAFTS, Op};
 use crate::programs::ProgramChange;
 use crate::schema::TABLE_ID_FIRST;
+use crate::schema::tables::Tables;
 use crate::settings::Setting;
 use crate::shared::Shared;
 use crate::state::State;
@@ -350,7 +351,7 @@ impl State {
         };
         let place_all =
             |(id, saved): (_, &crate::Schema)| Ok((id, saved.tables.iter().map(place).collect::<Result<_>>()?));
-        let placed: Vec<(_, BTreeMap<_, _>)> = backup.schemas().map(place_all).collect::<Result<_>>()?;
+        let placed: Vec<(_, Tables)> = backup.schemas().map(place_all).collect::<Result<_>>()?;
         (self.version, self.databases) = (version - 1, backup.databases.clone());
         let (schema, saved) = (self.schema.make_mut(), &backup.schema);
         schema.types = saved.types.clone();

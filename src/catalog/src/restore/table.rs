@@ -129,7 +129,7 @@ impl State {
         self.name_column_sequences(&table);
         let schema = self.schema.make_mut();
         schema.table_id_last = id;
-        schema.index_id_last.insert(id, restored.index_id_last);
+        schema.index_id_last.make_mut().insert(id, restored.index_id_last);
         schema.comments.extend(restored.comments.clone().map(|comments| (id, comments)));
         schema.object_comments.extend(restored.part_comments.clone().map(|comments| (Object::Table(id), comments)));
         schema.tables.insert(table.name.clone(), Shared::new(table));

@@ -17,6 +17,7 @@ mod old_rules;
 pub mod owned_sequences;
 pub(crate) mod routines;
 pub mod sequences;
+pub mod tables;
 mod temporary;
 mod triggers;
 pub mod types;
@@ -78,7 +79,7 @@ pub struct PendingChange {
 pub struct Schema {
     /// The catalog version that last changed a table.
     pub version: u64,
-    pub tables: BTreeMap<String, Shared<Table>>,
+    pub tables: tables::Tables,
     #[serde(default)]
     pub views: BTreeMap<String, Shared<View>>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -111,7 +112,7 @@ pub struct Schema {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) routine_id_last: RoutineId,
     /// The last index id given out in each table.
-    pub(crate) index_id_last: BTreeMap<TableId, u32>,
+    pub(crate) index_id_last: Shared<BTreeMap<TableId, u32>>,
 }
 
 fn is_zero(id: &RoutineId) -> bool {
@@ -122,7 +123,7 @@ impl Default for Schema {
     fn default() -> Self {
         Self {
             version: 0,
-            tables: BTreeMap::new(),
+            tables: tables::Tables::default(),
             views: BTreeMap::new(),
             routines: BTreeMap::new(),
             comments: BTreeMap::new(),
@@ -138,7 +139,7 @@ impl Default for Schema {
             overtaken: (0, 0),
             table_id_last: TABLE_ID_FIRST - 1,
             routine_id_last: 0,
-            index_id_last: BTreeMap::new(),
+            index_id_last: Shared::default(),
         }
     }
 }
@@ -163,7 +164,7 @@ impl Schema {
     }
 
     pub fn table_by_id(&self, id: TableId) -> Option<&Shared<Table>> {
-        self.tables.values().find(|table| table.id == id)
+        self.tables.with_id(id)
     }
 
     /// Whether a table has this id, or had it.
@@ -205,7 +206,7 @@ impl Schema {
     /// Removes a table; returns the sequences of its columns.
     fn remove_table(&mut self, name: &str) -> Vec<SequenceId> {
         let Some(table) = self.tables.remove(name) else { return Vec::new() };
-        self.index_id_last.remove(&table.id);
+        self.index_id_last.make_mut().remove(&table.id);
         self.truncated.remove(&table.id);
         self.comments.remove(&table.id);
         sequences_of(&table)
@@ -235,11 +236,10 @@ impl Schema {
 
     /// Changes a table's definition under a new version.
     pub(crate) fn edit(&mut self, name: &str, version: u64, change: impl FnOnce(&mut Table)) {
-        if let Some(table) = self.tables.get_mut(name) {
-            let table = table.make_mut();
+        self.tables.edit(name, |table| {
             change(table);
             table.version = version;
-        }
+        });
     }
 }
 
@@ -308,7 +308,7 @@ impl State {
             SchemaChange::CreateTable { table } => {
                 schema.table_id_last = table.id;
                 let index_id_last = table.indexes.iter().map(|index| index.id).max().unwrap_or(0);
-                schema.index_id_last.insert(table.id, index_id_last);
+                schema.index_id_last.make_mut().insert(table.id, index_id_last);
                 schema.tables.insert(table.name.clone(), Shared::new(table.clone()));
                 let sequences = self.sequences.make_mut();
                 table.columns.iter().filter_map(owned_sequence).for_each(|sequence| {
@@ -319,7 +319,7 @@ impl State {
             }
             SchemaChange::DropTable { table, .. } => schema.edit(table, version, |t| t.state = TableState::Dropping),
             SchemaChange::CreateIndex { index, .. } => {
-                schema.index_id_last.insert(table, index.id);
+                schema.index_id_last.make_mut().insert(table, index.id);
             }
             SchemaChange::AlterTable { table, alteration } => schema.prepare_alteration(table, alteration, version),
             _ => {}

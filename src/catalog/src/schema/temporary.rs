@@ -136,7 +136,7 @@ impl State {
 
     fn check_temporary_capacity(&self, schema: &str) -> Result<()> {
         let count = |prefix: &str| {
-            with_prefix(&self.schema.tables, prefix).count()
+            self.schema.tables.with_prefix(prefix).count()
                 + with_prefix(&self.schema.views, prefix).count()
                 + with_prefix(&self.schema.routines, prefix).count()
                 + with_prefix(&self.sequences.named, prefix).count()
@@ -156,7 +156,7 @@ impl State {
         let views =
             with_prefix(&self.schema.views, &prefix).map(|(name, _)| (TemporaryObject::View(name.clone()), name));
         let tables =
-            with_prefix(&self.schema.tables, &prefix).map(|(name, it)| (TemporaryObject::Table(it.stable_id()), name));
+            self.schema.tables.with_prefix(&prefix).map(|(name, it)| (TemporaryObject::Table(it.stable_id()), name));
         let routines =
             with_prefix(&self.schema.routines, &prefix).map(|(name, it)| (TemporaryObject::Routine(it.id), name));
         let sequences =
@@ -168,7 +168,7 @@ impl State {
     /// permanent relation has too. Its schema does not matter, because the other role may have chosen the search path.
     pub fn temporary_namesakes_of_others(&self, schema: &str, role: RoleId) -> BTreeSet<String> {
         let prefix = format!("{schema}.");
-        let tables = with_prefix(&self.schema.tables, &prefix).map(|(name, table)| (name, Object::Table(table.id)));
+        let tables = self.schema.tables.with_prefix(&prefix).map(|(name, table)| (name, Object::Table(table.id)));
         let views = with_prefix(&self.schema.views, &prefix).map(|(name, _)| (name, Object::View(name.clone())));
         let sequences = with_prefix(&self.sequences.named, &prefix).map(|(name, id)| (name, Object::Sequence(*id)));
         let all = tables.chain(views).chain(sequences);

@@ -3,7 +3,6 @@
 //! A trigger names its functions and columns. They cannot be dropped while it exists, and a rename changes the trigger.
 
 use crate::schema::Schema;
-use crate::shared::Shared;
 use model::routine::{Returns, RoutineKind};
 use model::trigger::{Trigger, TriggerChange};
 use model::{Alteration, Code, Error, Result, Routine, SchemaChange, Table, sqlstate};
@@ -84,10 +83,11 @@ impl Schema {
         let renamed = self.routine_by_id(before.id).map(|now| now.name.clone()).filter(|name| *name != before.name);
         let Some(name) = renamed else { return };
         let is_caller = |trigger: &Trigger| trigger.function == before.name;
-        for table in self.tables.values_mut().filter(|it| it.triggers.iter().any(is_caller)).map(Shared::make_mut) {
+        let change = |table: &mut Table| {
             table.version = version;
             table.triggers.iter_mut().filter(|it| is_caller(it)).for_each(|it| it.function.clone_from(&name));
-        }
+        };
+        self.tables.edit_where(|table| table.triggers.iter().any(is_caller), change);
     }
 }
 

@@ -131,7 +131,7 @@ impl Schema {
     }
 
     fn replace_type_copies(&mut self, name: &str, new: &UserType, version: u64) {
-        for table in self.tables.values_mut().filter(|table| table_uses(table, name)).map(Shared::make_mut) {
+        let change = |table: &mut Table| {
             table.version = version;
             match new {
                 UserType::Enum(new) => table.replace_enum(name, new),
@@ -140,7 +140,8 @@ impl Schema {
                     columns.for_each(|column| column.set_domain(Some(new.clone())));
                 }
             }
-        }
+        };
+        self.tables.edit_where(|table| table_uses(table, name), change);
         let UserType::Enum(new) = new else { return };
         for routine in self.routines.values_mut().filter(|routine| routine.uses_enum(name)).map(Shared::make_mut) {
             routine.version = version;

@@ -12,7 +12,7 @@ use crate::shared::Shared;
 use crate::state::State;
 use model::{DatabaseId, Result, SequenceId, Table, TableId, TransactionId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Marks the versions of a draft's definitions, so that no cache takes them for committed ones.
 const DRAFT_VERSION: u64 = 1 << 62;
@@ -67,13 +67,15 @@ impl State {
 
     /// The definitions that the spaces of masters must have: the committed ones, and what drafts have added to them.
     pub fn spaces(&self) -> BTreeMap<TableId, &Table> {
-        self.spaces_among(|_| true)
+        let all = self.all_tables().map(|table| &**table).chain(self.spaces_of_drafts());
+        all.map(|table| (table.id, table)).collect()
     }
 
     /// Like `spaces`, for some ids.
-    pub fn spaces_among(&self, is_wanted: impl Fn(TableId) -> bool) -> BTreeMap<TableId, &Table> {
-        let all = self.all_tables().map(|table| &**table).chain(self.spaces_of_drafts());
-        all.filter(|table| is_wanted(table.id)).map(|table| (table.id, table)).collect()
+    pub fn spaces_among(&self, ids: &BTreeSet<TableId>) -> BTreeMap<TableId, &Table> {
+        let committed = ids.iter().filter_map(|id| self.table_by_id(*id)).map(|table| &**table);
+        let all = committed.chain(self.spaces_of_drafts().filter(|table| ids.contains(&table.id)));
+        all.map(|table| (table.id, table)).collect()
     }
 
     fn spaces_of_drafts(&self) -> impl Iterator<Item = &Table> {
@@ -184,10 +186,10 @@ impl State {
         let schema = view.schema.make_mut();
         schema.copy_history_from(&self.schema);
         schema.version = version;
-        let is_changed =
-            |it: &&mut Shared<Table>| changed.contains_key(&it.id) && self.schema.tables.get(&it.name) != Some(it);
-        for table in schema.tables.values_mut().filter(is_changed).map(Shared::make_mut) {
-            (table.version, table.rewrites.version_min) = (version, version);
+        for table in draft.schema.tables.with_ids(changed.into_keys()) {
+            if self.schema.tables.get(&table.name) != Some(table) {
+                schema.edit(&table.name, version, |table| table.rewrites.version_min = version);
+            }
         }
         let access = view.access.make_mut();
         access.version = self.access.version;

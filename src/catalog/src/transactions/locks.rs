@@ -157,8 +157,9 @@ impl State {
     /// The locks for the changes `parts`, which lead from this state to `after`.
     pub(super) fn locks_for(&self, after: &State, parts: &[PendingChange]) -> Vec<(LockTarget, TableLockMode)> {
         let mut locks = Vec::new();
-        for (name, before) in &self.schema.tables {
-            let now = after.schema.tables.get(name).map(|now| &**now);
+        let touched = after.schema.tables.changed_since(&self.schema.tables).chain(parts.iter().map(|it| it.table));
+        for before in self.schema.tables.with_ids(touched) {
+            let now = after.schema.tables.get(&before.name).map(|now| &**now);
             let now = now.filter(|now| now.stable_id() == before.stable_id() && !is_truncated(parts, before.id));
             if now.is_none_or(|now| now.version != before.version) || parts.iter().any(|it| it.table == before.id) {
                 locks.push((LockTarget::Table(before.id), mode_for(before, now)));
@@ -167,6 +168,9 @@ impl State {
         // The table that the statement names comes first, so that users can choose an order that avoids deadlocks.
         let position = |target| parts.iter().position(|part| LockTarget::Table(part.table) == target);
         locks.sort_by_key(|(target, _)| position(*target).unwrap_or(usize::MAX));
+        if after.sequences.is_same(&self.sequences) {
+            return locks;
+        }
         for (id, before) in &self.sequences.running {
             if after.sequences.running.get(id).is_some_and(|now| now != before) {
                 locks.push((LockTarget::Sequence(*id), TableLockMode::ShareRowExclusive));

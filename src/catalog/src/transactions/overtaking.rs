@@ -103,7 +103,7 @@ impl State {
     }
 
     fn space(&self, id: TableId) -> Option<&Table> {
-        self.spaces_among(|known| known == id).remove(&id)
+        self.spaces_among(&[id].into()).remove(&id)
     }
 
     fn reads_rows(&self, work: &PendingTableWork) -> bool {

@@ -213,11 +213,11 @@ impl State {
         parts: &[PendingChange],
         written: &[TableId],
     ) -> Result<Vec<PendingTableWork>> {
-        let is_touched = |table: &&Shared<Table>| table.version == self.version + 1 || is_truncated(parts, table.id);
-        let tables: Vec<_> = after.schema.tables.values().filter(is_touched).collect();
+        let changed = after.schema.tables.with_version(self.version + 1).into_iter().map(|table| table.id);
+        let truncated = parts.iter().map(|part| part.table).filter(|id| is_truncated(parts, *id));
+        let tables = after.schema.tables.with_ids(changed.chain(truncated));
         let touched: BTreeSet<_> = tables.iter().map(|table| table.id).collect();
-        let (spaces, mut id_last, mut all) =
-            (self.spaces_among(|id| touched.contains(&id)), after.schema.table_id_last, Vec::new());
+        let (spaces, mut id_last, mut all) = (self.spaces_among(&touched), after.schema.table_id_last, Vec::new());
         for table in tables {
             let is_emptied = is_truncated(parts, table.id);
             let Some((old, space)) = before.schema.table_by_id(table.id).zip(spaces.get(&table.id)) else {
@@ -328,11 +328,13 @@ fn work_in_place(space: &Table, before: &Table, after: &Table, is_written: bool)
 
 impl Step {
     fn record_effects(&mut self, before: &State, after: &State, locks: &[(LockTarget, TableLockMode)]) -> Result<()> {
-        for old in before.schema.tables.values() {
-            if locks.iter().any(|(target, _)| *target == LockTarget::Table(old.id)) {
-                check_not_global(old)?;
-                self.based_on.push((old.name.clone(), old.version));
-            }
+        let locked = locks.iter().filter_map(|(target, _)| match target {
+            LockTarget::Table(id) => Some(*id),
+            LockTarget::Sequence(_) => None,
+        });
+        for old in before.schema.tables.with_ids(locked) {
+            check_not_global(old)?;
+            self.based_on.push((old.name.clone(), old.version));
         }
         for mut table in after.schema.changed_at(self.version) {
             check_not_global(&table)?;
@@ -342,6 +344,9 @@ impl Step {
             rewrites.version_min = old.map_or(0, |old| old.rewrites.version_min);
             // After a change without effect they may write it too, so masters must keep its version.
             self.tables.push(old.filter(|old| differs_only_in_version(old, &table)).cloned().unwrap_or(table));
+        }
+        if after.sequences.is_same(&before.sequences) {
+            return Ok(());
         }
         for (id, now) in &after.sequences.running {
             let old = before.sequences.running.get(id);

@@ -13,7 +13,7 @@ use crate::storage;
 use catalog::State;
 use model::msgpack::{Reader, write_array_len, write_str, write_uint};
 use model::{Distribution, ReplicasetName, Result, Table, TableId, TierName};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
@@ -24,6 +24,10 @@ const AGE_MAX_S: f64 = 5.0;
 /// The timeout of the first request, which a statement waits for, and of later background requests.
 const FIRST_TIMEOUT_MS: u64 = 200;
 const TIMEOUT_MS: u64 = 2_000;
+
+/// Up to this many tables are counted for each statement. Each further one adds to the time until the next count.
+const TABLES_ALWAYS_COUNTED: usize = 500;
+const AGE_PER_TABLE_S: f64 = 0.000_05;
 
 type Counts = HashMap<TableId, u64>;
 
@@ -40,6 +44,7 @@ struct RemoteCounts {
 }
 
 tx_local! {
+    static COUNTED_S: Cell<f64> = const { Cell::new(f64::MIN) };
     static REMOTE_COUNTS: RefCell<HashMap<TierName, RemoteCounts>> = RefCell::default();
     /// The number of buckets of each tier that this replicaset owns, and that of all, in the current catalog.
     static SHARES: RefCell<HashMap<TierName, (u64, u64)>> = RefCell::default();
@@ -51,6 +56,11 @@ tx_local! {
 pub fn refresh(deadline: Deadline) -> Result<()> {
     let Some(schema) = schema::current() else { return Ok(()) };
     let state = &schema.state;
+    let age_max_s = state.table_count().saturating_sub(TABLES_ALWAYS_COUNTED) as f64 * AGE_PER_TABLE_S;
+    if clock::now_s() - COUNTED_S.get() < age_max_s {
+        return Ok(());
+    }
+    COUNTED_S.set(clock::now_s());
     let (mut counts, elsewhere) = local_counts()?;
     for tier in elsewhere {
         refresh_remote_counts(state, &tier, deadline);

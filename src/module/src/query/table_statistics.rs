@@ -73,8 +73,7 @@ pub fn get(table: &Table) -> Option<Arc<TableStatistics>> {
 /// Forgets the tables that were dropped.
 pub fn on_catalog_change(state: &State) {
     if SCHEMA_VERSION.replace(state.schema.version) != state.schema.version {
-        let tables: BTreeSet<TableId> = state.all_tables().map(|table| table.id).collect();
-        entries_mut().retain(|id, _| tables.contains(id));
+        entries_mut().retain(|id, _| state.table_by_id(*id).is_some());
     }
 }
 

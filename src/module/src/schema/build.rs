@@ -90,7 +90,7 @@ fn build_table(node: &Node, pending: &PendingChange, work: &PendingTableWork) ->
     }
     let _reserved = reserve_new_indexes(table)?;
     rows::validate_and_backfill(node, pending.id, work)?;
-    if state.spaces_among(|id| id == table.id).get(&table.id).is_some_and(|known| known.state == TableState::Operable) {
+    if state.spaces_among(&[table.id].into()).get(&table.id).is_some_and(|known| known.state == TableState::Operable) {
         spaces::update_format(table)?;
     }
     failpoint::trigger("schema.rows_prepared");

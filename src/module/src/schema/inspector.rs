@@ -17,6 +17,8 @@ use xxhash_rust::xxh3::Xxh3;
 /// The delay that lets one inspection cover a burst of changes. It grows with the time that an inspection takes.
 const GATHER_S: f64 = 0.1;
 const GATHER_PER_TABLE_S: f64 = 0.000_2;
+/// How often the delay is repeated while a migration goes on.
+const GATHERINGS_MAX: usize = 10;
 /// The first and the maximum pause before differences are checked again.
 const RECHECK_FIRST_MS: u64 = 300;
 const RECHECK_MAX_MS: u64 = 30_000;
@@ -40,8 +42,7 @@ pub fn start(node: &'static Node) -> Result<()> {
         let (mut last, mut pause_ms) = (None, RECHECK_FIRST_MS);
         while !fiber::is_cancelled() {
             due.wait();
-            let state = node.state();
-            fiber::sleep(GATHER_S + GATHER_PER_TABLE_S * state.table_count() as f64);
+            gather_changes(node);
             let outcome =
                 inspect_once(node, &mut last).inspect_err(|error| log::warn!("schema: not repaired: {error}"));
             if outcome == Ok(true) {
@@ -53,6 +54,16 @@ pub fn start(node: &'static Node) -> Result<()> {
         }
     })
     .map(drop)
+}
+
+fn gather_changes(node: &Node) {
+    for _ in 0..GATHERINGS_MAX {
+        let state = node.state();
+        fiber::sleep(GATHER_S + GATHER_PER_TABLE_S * state.table_count() as f64);
+        if node.state().spaces_version() == state.spaces_version() {
+            break;
+        }
+    }
 }
 
 /// Schedules a comparison of Tarantool's schema with the catalog, if the catalog's schema or logins have changed.

@@ -164,9 +164,7 @@ fn apply_catalog(node: &Node, skipped: &BTreeSet<TableId>) -> Result<()> {
     // TRUNCATE also brings back a space that was lost.
     stale_spaces::mark(storage.truncations.pending(state).into_iter().map(|(table, _)| table));
     let stale = &stale_spaces::find(state) - skipped;
-    // A pass that fails may have created any of them.
-    stale_spaces::mark(stale.iter().copied());
-    let all = state.spaces_among(|id| stale.contains(&id));
+    let all = state.spaces_among(&stale);
     let tables = || all.values().copied().filter(|table| table.state != TableState::Preparing);
     // Drop first: a dropped object's name may now belong to another.
     let needed = tables().chain(work.iter().map(|work| &work.table));

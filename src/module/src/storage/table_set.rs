@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The tables of one catalog version, ready for use.
 #[derive(Debug, Default)]
 pub struct TableSet {
-    version: u64,
+    source: State,
     /// Where a draft has changed a table, that definition is here, because only its transaction can write the table.
     by_id: HashMap<TableId, Arc<Layout>>,
     /// The tables that drafts have changed or created, with their committed definitions.
@@ -65,15 +65,9 @@ impl TableSet {
 
     /// The tables that were added, removed or redefined since an earlier set, and those of drafts in either.
     pub fn changed_since(&self, before: &TableSet) -> BTreeSet<TableId> {
-        let changed = self.by_id.iter().filter(|(id, now)| before.get(**id).is_none_or(|old| !Arc::ptr_eq(old, now)));
-        let removed = before.by_id.keys().filter(|id| !self.by_id.contains_key(id));
+        let mut changed = self.source.tables_changed_since(&before.source);
+        changed.extend(self.drafted.keys().chain(before.drafted.keys()));
         changed
-            .map(|(id, _)| id)
-            .chain(removed)
-            .chain(self.drafted.keys())
-            .chain(before.drafted.keys())
-            .copied()
-            .collect()
     }
 
     /// The layout for a committed definition, which is reused if that has not changed.
@@ -92,11 +86,18 @@ impl TableSet {
 
     /// Returns the set of operable tables in a later state.
     pub(super) fn updated(self: Rc<Self>, state: &State) -> Rc<TableSet> {
-        if self.version == state.version {
+        if self.source.version == state.version {
             return self;
         }
-        let (mut by_id, mut guarded) = (HashMap::with_capacity(self.by_id.len() + 1), Vec::new());
-        for table in state.all_tables().filter(|table| table.state == TableState::Operable) {
+        let mut changed = state.tables_changed_since(&self.source);
+        changed.extend(self.drafted.keys());
+        let (mut by_id, mut guarded) = (self.by_id.clone(), self.guarded.clone());
+        guarded.retain(|id| !changed.contains(id));
+        for id in changed {
+            by_id.remove(&id);
+            let Some(table) = state.table_by_id(id).filter(|table| table.state == TableState::Operable) else {
+                continue;
+            };
             by_id.insert(table.id, self.layout_for(table));
             if !table.constraints.is_empty() || !table.triggers.is_empty() || table.location.is_frozen {
                 guarded.push(table.id);
@@ -113,7 +114,7 @@ impl TableSet {
         guarded.extend(drafted.keys());
         let bucket_counts =
             state.placement.maps.iter().map(|(tier, it)| (tier.clone(), it.map.bucket_count())).collect();
-        Rc::new(TableSet { version: state.version, by_id, drafted, bucket_counts, guarded, lost: HashMap::new() })
+        Rc::new(TableSet { source: state.clone(), by_id, drafted, bucket_counts, guarded, lost: HashMap::new() })
     }
 
     /// Returns the set without sharded tables that await truncation, global tables whose rows are incomplete, and lost
@@ -131,7 +132,7 @@ impl TableSet {
         };
         TableSet {
             by_id: self.iter().filter(stays).map(|layout| (layout.table.id, Arc::clone(layout))).collect(),
-            version: self.version,
+            source: self.source.clone(),
             guarded: self.guarded.clone(),
             drafted: self.drafted.clone(),
             bucket_counts: self.bucket_counts.clone(),

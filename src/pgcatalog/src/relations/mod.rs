@@ -141,7 +141,7 @@ pub fn namesakes(state: &State) -> impl Iterator<Item = (&String, RoleId)> {
     // The ranges leave out the temporary tables of all sessions.
     let candidates = [("pg_", "pg_temp"), ("pg_temp~", "pg_~")].into_iter().flat_map(move |(from, to)| {
         let range = (Bound::Included(from), Bound::Excluded(to));
-        let tables = state.schema.tables.range::<str, _>(range).map(|(name, _)| name);
+        let tables = state.schema.tables.range::<_, str>(range).map(|(name, _)| name);
         tables.chain(state.schema.views.range::<str, _>(range).map(|(name, _)| name))
     });
     candidates.filter(|name| find(PG_CATALOG, name).is_some()).filter_map(move |name| {

@@ -221,7 +221,7 @@ impl Schema {
     }
 
     pub(crate) fn changed_at(&self, version: u64) -> Vec<Shared<Table>> {
-        self.tables.values().filter(|table| table.version == version).cloned().collect()
+        self.tables.with_version(version).into_iter().cloned().collect()
     }
 
     /// Gives new ids to indexes whose keys changed, so that the old indexes can serve while the new ones are built.
@@ -232,7 +232,7 @@ impl Schema {
             if old.is_some_and(|old| (&old.columns, old.unique) != (&index.columns, index.unique)) {
                 let id = self.next_index_id(&both)?;
                 both.indexes[before.indexes.len() + at].id = id;
-                self.index_id_last.insert(after.id, id);
+                self.index_id_last.make_mut().insert(after.id, id);
                 self.edit(&after.name, version, |table| {
                     table.indexes[at].id = id;
                     let constraints = table.constraints.global_unique.iter_mut();
@@ -259,7 +259,7 @@ impl Schema {
         for PendingTableWork { table: built, .. } in &staging.work {
             self.table_id_last = self.table_id_last.max(built.id);
             let Some(before) = staging.before.get(&built.id) else { continue };
-            let last = self.index_id_last.entry(built.id).or_default();
+            let last = self.index_id_last.make_mut().entry(built.id).or_default();
             let added = built.indexes.iter().skip(before.indexes.len()).map(|index| index.id);
             // Index ids wrap around, so an id at or below the previous last one was assigned after all those above it.
             *last = added.max_by_key(|id| (*id <= *last, *id)).unwrap_or(*last);

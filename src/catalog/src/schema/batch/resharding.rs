@@ -8,7 +8,6 @@ use crate::access::Object;
 use crate::apply::Change;
 use crate::schema::batch::interim;
 use crate::schema::work::{ExistingRowsAction, PendingTableWork};
-use crate::shared::Shared;
 use crate::state::State;
 use model::{Table, TableId};
 
@@ -86,10 +85,10 @@ impl State {
         if let Some(comments) = schema.object_comments.remove(&Object::Table(old)) {
             schema.object_comments.insert(Object::Table(new), comments);
         }
-        if let Some(last) = schema.index_id_last.remove(&old) {
-            schema.index_id_last.insert(new, last);
+        if let Some(last) = schema.index_id_last.make_mut().remove(&old) {
+            schema.index_id_last.make_mut().insert(new, last);
         }
-        for table in schema.tables.values_mut().filter(|table| refers_to(table, old)).map(Shared::make_mut) {
+        let change = |table: &mut Table| {
             table.version = version;
             if table.id == old {
                 (table.location.original_id, table.id) = (Some(table.stable_id()), new);
@@ -98,7 +97,8 @@ impl State {
             let parents = constraints.foreign_keys.iter_mut().map(|key| &mut key.parent);
             parents.chain(&mut constraints.referenced_by).filter(|id| **id == old).for_each(|id| *id = new);
             constraints.referenced_by.sort_unstable();
-        }
+        };
+        schema.tables.edit_where(|table| refers_to(table, old), change);
         self.transfer_access(Object::Table(old), Object::Table(new));
     }
 }

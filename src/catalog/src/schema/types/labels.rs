@@ -63,13 +63,17 @@ impl Renamer<'_> {
 
     fn schema(&mut self, schema: &mut Schema, version: u64) -> Result<()> {
         let (name, mut relations) = (self.name, BTreeSet::new());
-        for table in schema.tables.values_mut() {
+        for old in schema.tables.clone().values() {
+            let mut table = old.clone();
             self.object.clone_from(&table.name);
             if table.uses_enum(name) {
                 relations.insert(table.name.clone());
                 self.table(table.make_mut())?;
             }
-            self.triggers(table, relations.contains(&self.object), version)?;
+            self.triggers(&mut table, relations.contains(&self.object), version)?;
+            if !table.is_same(old) {
+                schema.tables.insert(old.name.clone(), table);
+            }
         }
         for ty in schema.types.values_mut() {
             if matches!(&ty.definition, UserType::Domain(domain) if domain.uses_enum(name))

@@ -53,7 +53,8 @@ impl ChangePlan {
         // A transaction cannot be prepared beside the build of a unique index.
         let closed = work.iter().filter(|work| work.adds_unique || work.table.location.is_frozen);
         let closed: Vec<_> = closed.map(|work| (work.table.id, TableLockMode::ShareRowExclusive)).collect();
-        if !closed.is_empty() || pending.tables.values().any(|table| table.state == TableState::Dropping) {
+        let mut changed = pending.tables.changed_since(&state.schema.tables).filter_map(|id| pending.table_by_id(id));
+        if !closed.is_empty() || changed.any(|table| table.state == TableState::Dropping) {
             span = Span::Whole;
         }
         let closes_tables = !closed.is_empty();
@@ -76,13 +77,15 @@ impl ChangePlan {
 
 /// The modes that exclude the transactions which could not go on from one schema to the other.
 fn modes_between(before: &Schema, after: &Schema) -> BTreeMap<TableId, TableLockMode> {
-    let later: BTreeMap<_, _> = after.tables.values().map(|table| (table.id, table)).collect();
-    let modes = before.tables.values().filter(|old| old.state == TableState::Operable).filter_map(|old| {
-        let mode = match later.get(&old.id).filter(|_| before.truncated.get(&old.id) == after.truncated.get(&old.id)) {
-            Some(new) if new.version == old.version => return None,
-            Some(new) => mode_between(&old.arc(), &new.arc())?,
-            None => TableLockMode::AccessExclusive,
-        };
+    let truncated = before.truncated.keys().chain(after.truncated.keys()).copied();
+    let touched = after.tables.changed_since(&before.tables).chain(truncated).filter_map(|id| before.table_by_id(id));
+    let modes = touched.filter(|old| old.state == TableState::Operable).filter_map(|old| {
+        let mode =
+            match after.table_by_id(old.id).filter(|_| before.truncated.get(&old.id) == after.truncated.get(&old.id)) {
+                Some(new) if new.version == old.version => return None,
+                Some(new) => mode_between(&old.arc(), &new.arc())?,
+                None => TableLockMode::AccessExclusive,
+            };
         Some((old.id, mode))
     });
     modes.collect()

@@ -300,6 +300,7 @@ bench: deps-python build-tests ## run the benchmarks and write build/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.backup | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.imports | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.pg | tee -a $(BUILD)/bench.md
+	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.schema_changes | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.growth | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.metrics | tee -a $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.response_times | tee -a $(BUILD)/bench.md

@@ -1,6 +1,7 @@
 """Benchmarks schema changes beside PostgreSQL: `python -m bench.schema_changes [--tables N,...]`.
 
-A turn makes the changes that an ORM sends for 20 models, in a database that has so many other tables.
+A turn makes the changes that an ORM sends for 20 models, in a database that has so many other tables. Another
+indexes an expression.
 """
 
 import argparse
@@ -36,9 +37,23 @@ def turn(server):
     return {"alone, CPU ms": migrate(server, False), "in transactions, CPU ms": migrate(server, True)}
 
 
+def index_expression(server, count):
+    with server.connect() as db:
+        db.execute("CREATE TABLE account (id int PRIMARY KEY, email text)")
+        with db.cursor().copy("COPY account FROM STDIN") as copy:
+            copy.write("".join(f"{n}\tUser{n * 7919 % count}@Example.com\n" for n in range(count)))
+        db.execute("SELECT count(*) FROM account")
+        before_s = server.cpu_s()
+        db.execute("CREATE INDEX ON account (lower(email))")
+        took_s = server.cpu_s() - before_s
+        db.execute("DROP TABLE account")
+    return {"an index on lower(email), CPU s": took_s}
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--tables", default="20,500,5000")
+    parser.add_argument("--rows", type=int, default=1_000_000)
     parser.add_argument("--turns", type=int, default=3)
     args, count = parser.parse_args(), 0
     with Servers() as servers:
@@ -50,6 +65,9 @@ def main():
                 ours.instances[0].sql(text)
                 theirs.execute(text)
             rows(f"{count} tables", alternate((ours, theirs), args.turns, turn))
+    with Servers() as servers:
+        figures = alternate(servers.both(replicasets=2), args.turns, lambda server: index_expression(server, args.rows))
+        rows(f"{args.rows} rows", figures)
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@ import contextlib
 import pytest
 
 from harness import pg, wait_until
+from harness.placement import is_balanced
 from migrations.sessions import connect, sqlstate
 from pg.waits import Background, value
 
@@ -97,5 +98,5 @@ def test_rows_that_a_cursor_keeps_after_a_move_delay_no_change(factory):
         assert report.execute("MOVE ALL c").rowcount == value(report, "SELECT count(*) FROM big") == 40000
         report.execute("COMMIT")
         cluster[0].call("set_weight", "default_1", 1)
-        cluster.wait_balanced()
+        wait_until(lambda: is_balanced(cluster[0], 2), "equal sizes")
         assert value(db, "SELECT sum(v::int) FROM t") == 45150

@@ -103,7 +103,8 @@ impl Process {
         if !participant.held_tables.contains(table) {
             participant.hold(HeldTable { table: Arc::clone(&layout.table), truncation: 0 });
         }
-        participant.write(layout, 0, key.into(), Version { tuple, exists: true })
+        participant.write(layout, 0, key.into(), Version { tuple, exists: true });
+        Ok(())
     }
 
     fn undo_rows(&self, context: &Context, to: u32) -> Result<()> {

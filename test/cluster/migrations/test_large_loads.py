@@ -36,10 +36,13 @@ def test_a_gigabyte_is_restored_in_one_transaction(factory, server, tmp_path):
     cluster = pg.start(factory.cluster(4, 2, memtx_memory=2048 * MIB), tls=False).wait_balanced()
     archive = tmp_path / "archive"
     with server.connect("large") as theirs, connect(cluster[0]) as ours:
+        theirs.execute("SET search_path = public")
         for db, rows in [(theirs, 1_000_000), (ours, 3)]:
             db.execute("CREATE TABLE t (id INT PRIMARY KEY, body TEXT)")
             db.execute(f"INSERT INTO t SELECT g, repeat(md5(g::text), 32) FROM generate_series(1, {rows}) g")
-        subprocess.run(["pg_dump", "-Fc", "-Z1", "-t", "t", "-f", archive, theirs.info.dsn], check=True)
+        source = f"host={theirs.info.host} port={theirs.info.port} user={theirs.info.user}"
+        subprocess.run(["pg_dump", "-Fc", "-Z1", "-t", "t", "-f", archive, source], check=True)
+        theirs.execute("DROP TABLE t")
         restore = ["pg_restore", "-w", "-1", "--clean", "--no-owner", "-d", "postgres", archive]
         subprocess.run(restore, env=pg.environment(cluster[1]), check=True)
         assert ours.execute(TOTALS).fetchall() == [(1_000_000, 500_000_500_000, 1_024_000_000)]

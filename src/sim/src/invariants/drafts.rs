@@ -1,4 +1,4 @@
-//! What transactions with schema changes leave behind.
+//! The outcomes of transactions with schema changes.
 //!
 //! - `whole`: a commit installs exactly the changes that its client has not rolled back, and as the client was told.
 //! - `contents`: a table has the committed rows since its last TRUNCATE, the reader's own, and no others.
@@ -17,7 +17,7 @@ pub struct Shard {
     pub replicaset: ReplicasetName,
 }
 
-/// What a statement has done, as its client knows it. A table's later spaces have higher ids.
+/// The effect of a statement, as its client knows it. A table's later spaces have higher ids.
 #[derive(Clone, Debug)]
 pub enum Effect {
     Insert {

@@ -203,3 +203,9 @@ def test_a_view_and_the_removal_of_its_column_exclude_each_other(sessions, prefi
     waiting = Background(second, prefix + later, observer, "relation")
     first.execute("COMMIT")
     assert waiting.sqlstate() == expected
+
+
+def test_a_change_may_follow_a_setting_in_one_text(sessions):
+    sessions[0].execute("SET lock_timeout = '7s'; CREATE TABLE w (id INT)")
+    assert sqlstate(sessions[0], "SET lock_timeout = '8s'; CREATE TABLE w (id INT)") == "42P07"
+    assert sessions[0].execute("SHOW lock_timeout").fetchall() == [("7s",)]

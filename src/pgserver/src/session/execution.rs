@@ -78,7 +78,7 @@ impl Session<'_> {
                 if self.transaction.is_block() || self.transaction.is_open {
                     return Err(model::database::in_transaction_error());
                 }
-                self.commit_before_schema_change(sql).await?;
+                self.commit_before_schema_change(sql, invocation.is_last).await?;
                 self.call_backend(sql, TransactionScope::Alone, invocation).await
             }
             Command::Sql(sql) => {
@@ -88,7 +88,7 @@ impl Session<'_> {
                     self.transaction.may_have_written = true;
                     return self.run_sql(sql, invocation).await;
                 }
-                self.commit_before_schema_change(sql).await?;
+                self.commit_before_schema_change(sql, invocation.is_last).await?;
                 self.call_backend(sql, TransactionScope::Alone, invocation).await
             }
             Command::Copy(sql) => {

@@ -309,10 +309,14 @@ impl Session<'_> {
         Ok(())
     }
 
+    /// Whether a statement shares its transaction with nothing but statements such as SET.
+    fn is_alone(&self, is_last: bool) -> bool {
+        is_last && self.transaction.block == BlockState::None && !self.transaction.is_open
+    }
+
     /// Whether a schema change becomes part of the transaction.
     pub(super) fn is_transactional(&self, sql: &SqlStatement, is_last: bool) -> bool {
-        let is_alone = is_last && self.transaction.block == BlockState::None && !self.transaction.is_open;
-        !is_alone
+        !self.is_alone(is_last)
             && !self.variables().commits_before_schema_change
             && !is_concurrent_index_change(&sql.text)
             && self.backend.supports_transactional_ddl()
@@ -321,12 +325,12 @@ impl Session<'_> {
     /// Commits before a schema change that does not become part of the transaction. A block goes on afterwards, as a new
     /// transaction with the same savepoints, so that its later statements are still atomic. It keeps its advisory
     /// and table locks, on which migrations rely.
-    pub(super) async fn commit_before_schema_change(&mut self, sql: &SqlStatement) -> Result<()> {
+    pub(super) async fn commit_before_schema_change(&mut self, sql: &SqlStatement, is_last: bool) -> Result<()> {
         if self.variables().is_read_only {
             let message = format!("cannot execute {} in a read-only transaction", sql.tag.name);
             return Err(state_error(sqlstate::READ_ONLY_SQL_TRANSACTION, message));
         }
-        self.commit_early().await
+        if self.is_alone(is_last) { Ok(()) } else { self.commit_early().await }
     }
 
     pub(super) async fn commit_early(&mut self) -> Result<()> {

@@ -31,3 +31,12 @@ def test_the_rest_of_the_block_is_still_rolled_back(cluster, sessions, text, is_
         20,
         is_committed,
     )
+
+
+def test_the_query_of_a_new_table_can_call_lua(sessions):
+    db = sessions[0]
+    db.execute("CREATE PROCEDURE called() LANGUAGE lua AS $$ return 1 $$")
+    db.execute("CREATE FUNCTION calls_lua() RETURNS int LANGUAGE plpgsql AS $$ BEGIN CALL called(); RETURN 7; END $$")
+    db.execute("CREATE TABLE w AS SELECT calls_lua() AS n")
+    assert db.execute("TABLE w").fetchall() == [(7,)]
+    db.execute("DROP FUNCTION calls_lua; DROP PROCEDURE called")

@@ -85,6 +85,26 @@ def test_nobody_sees_a_serial_column_before_its_rows_have_numbers(cluster, failp
         assert value(writer, "SELECT count(DISTINCT n) FROM t") == ROWS
 
 
+@pytest.mark.parametrize("text", ["CREATE TABLE w AS TABLE t", "SELECT * INTO w FROM t"])
+def test_nobody_sees_a_copied_table_before_its_rows(cluster, failpoint, text):
+    with connect(cluster[0]) as db, connect(cluster[1]) as other:
+        with paused(db, text, failpoint, "draft.staged", 500) as running:
+            db.cancel()
+            assert sqlstate(other, "TABLE w") == "42P01"
+        assert running.result() == "57014"
+        assert db.execute(text).rowcount == value(other, "SELECT count(*) FROM w") == ROWS
+
+
+def test_a_crash_leaves_no_copied_table_without_its_rows(cluster, failpoint):
+    with contextlib.closing(connect(cluster.pick()[2])) as db:
+        failpoint.write_text("draft.staged exit\n")
+        assert sqlstate(db, "CREATE TABLE w AS TABLE t") == "disconnected"
+    wait_until(lambda: len(cluster.running()) == 3, "the crash")
+    wait_nothing_left(cluster)
+    with connect(cluster.running()[0]) as db:
+        assert sqlstate(db, "TABLE w") == "42P01"
+
+
 @pytest.mark.parametrize("text", [RANDOM_KEY, f"SELECT 1; {RANDOM_KEY}", "ALTER TABLE t DROP CONSTRAINT t_pkey"])
 @pytest.mark.soak
 def test_a_copy_that_begins_again_stores_each_row_once(cluster, failpoint, text):
@@ -144,7 +164,10 @@ def moving(cluster):
         survivor = cluster.wait_ready().running()[0]
         survivor.call("set_weight", "default_1", 1)
         survivor.call("set_setting", "move_buckets_max", 100)
-        cluster.wait_balanced()
+        # Balancing does not start for a small difference, so the shares may stay unequal.
+        wait_until(
+            lambda: abs(share() - before) <= before / 10 and not survivor.status()["work"], "the end of the moves"
+        )
 
 
 KILLS = list(itertools.product(POINTS + MORE_POINTS, ["coordinator", "master", "leader"]))

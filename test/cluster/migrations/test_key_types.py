@@ -165,11 +165,16 @@ def test_a_table_that_cannot_be_copied_converts_its_foreign_key_but_not_its_prim
     assert [sqlstate(db, f"DELETE FROM t WHERE id = {id}") for id in (1, 2)] == [None, "23503"]
 
 
-def test_a_conversion_that_cannot_be_checked_beforehand_needs_a_transaction(sessions):
-    db, text = sessions[0], "ALTER TABLE t ALTER v TYPE uuid USING gen_random_uuid()"
+def test_a_conversion_that_cannot_be_checked_beforehand_runs_as_a_transaction(sessions):
+    db, text = sessions[0], "ALTER TABLE w ALTER at TYPE timestamp({})"
+    db.execute("CREATE TABLE w (id INT PRIMARY KEY, at timestamp UNIQUE)")
+    db.execute("INSERT INTO w VALUES (1, '2020-01-01 0:0:0.11'), (2, '2020-01-01 0:0:0.22')")
+    assert [sqlstate(db, text.format(digits)) for digits in (0, 1)] == ["23505", None]
+    assert db.execute("SELECT at::time::text FROM w ORDER BY id").fetchall() == [("00:00:00.1",), ("00:00:00.2",)]
     db.execute("ALTER TABLE t ADD UNIQUE (v)")
-    assert sqlstate(db, text) == "0A000"
-    db.execute(f"BEGIN; {text}; COMMIT")
+    db.execute("ALTER TABLE t ALTER v TYPE uuid USING gen_random_uuid()")
+    db.execute("SET picodata.autocommit_before_ddl = on")
+    assert sqlstate(db, text.format(0)) == "0A000"
 
 
 def test_a_child_that_its_parent_would_not_find_is_refused(sessions):

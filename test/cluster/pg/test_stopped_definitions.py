@@ -14,17 +14,15 @@ COPY_TABLE = (
 )
 
 
-# With `auto`, the new column would wait for the holder before its first step.
-@pytest.mark.parametrize(
-    ("statement", "first_step", "setting"), [(*ADD_SERIAL, "on"), (*COPY_TABLE, "on"), (*COPY_TABLE, "auto")]
-)
-def test_the_first_step_is_undone(pg_instance, statement, first_step, setting):
+# With `auto`, the steps are one transaction.
+@pytest.mark.parametrize(("statement", "first_step"), [ADD_SERIAL, COPY_TABLE])
+def test_the_first_step_is_undone(pg_instance, statement, first_step):
     db = pg_instance
     db.sql("DROP TABLE IF EXISTS held")
     db.sql("CREATE TABLE held AS SELECT 1 AS id")
     with concurrent.futures.ThreadPoolExecutor() as threads, pg.connect(db) as client, pg.connect(db) as holder:
         holder.execute("BEGIN; UPDATE held SET id = 2; SELECT pg_advisory_xact_lock(1)")
-        client.execute(f"SET picodata.autocommit_before_ddl = {setting}")
+        client.execute("SET picodata.autocommit_before_ddl = on")
         running = threads.submit(client.execute, statement)
         wait_until(lambda: db.sql(f"SELECT 1 FROM pg_catalog.{first_step}"), "the first step")
         # Once the second step waits, the first one has returned.

@@ -11,6 +11,7 @@ pub(crate) mod explain;
 mod locking;
 mod no_effect;
 mod numbered_columns;
+mod own_transaction;
 mod placement;
 mod prepare;
 mod recheck;

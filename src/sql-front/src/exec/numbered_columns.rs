@@ -12,13 +12,11 @@ use crate::exec::Execution;
 use crate::exec::unfinished::undo_deadline;
 use crate::parse::parse;
 use crate::statement::{SchemaAction, Statement, TableAlterationDraft};
-use model::temporary::is_temporary;
 use model::trigger::TriggerEvent;
 use model::{Alteration, Code, Column, Error, PrivilegeTarget, RequiredRights, Result, Rights};
-use sql_cluster::{BodyOptions, Cluster, Schema, TransactionBoundary};
+use sql_cluster::TransactionBoundary;
 use sql_syntax::Name;
 use sql_syntax::parts::quoted_text;
-use std::sync::Arc;
 use std::time::Instant;
 
 struct NumberedColumn<'a> {
@@ -45,15 +43,6 @@ impl<'a> NumberedColumn<'a> {
 
 pub(super) fn adds_numbered_column(action: &SchemaAction) -> bool {
     NumberedColumn::of(action).is_some()
-}
-
-/// Whether a transaction can make any change to a table, and other sessions can use it.
-fn fits_draft(name: &str, schema: &dyn Schema) -> bool {
-    schema.table(name).is_some_and(|table| {
-        let parents = table.constraints.foreign_keys.iter().map(|key| key.parent);
-        let mut related = parents.chain(table.constraints.referenced_by.iter().copied()).chain([table.id]);
-        !is_temporary(name) && related.all(|id| schema.table_by_id(id).is_some_and(|it| !it.is_global()))
-    })
 }
 
 impl Execution<'_> {
@@ -85,20 +74,9 @@ impl Execution<'_> {
             in_steps = Some(added);
         }
         let Some(added) = in_steps else { return self.apply_as_batch(actions, deadline).await };
-        let fits = [self.cluster.schema(), after].iter().all(|schema| fits_draft(&added.table.text, &**schema));
-        let drafting = if fits { self.with_transactional_ddl()? } else { None };
+        let drafting = self.in_own_transaction(&[&added.table.text], &*after)?;
         let execution = Execution { cluster: drafting.as_ref().unwrap_or(self.cluster), ..*self };
         execution.add_in_steps(&added, &actions[1..], deadline).await
-    }
-
-    /// For a statement by itself, a cluster whose schema changes commit only with the statement, as those of DO do.
-    fn with_transactional_ddl(&self) -> Result<Option<Arc<dyn Cluster>>> {
-        if self.cluster.client_session().is_none() || self.cluster.has_transactional_ddl() {
-            return Ok(None);
-        }
-        let body = self.cluster.for_body(BodyOptions { owner: None, trigger_depth: 0, search_path: None })?;
-        body.admit(&|_| Ok(Vec::new()))?;
-        Ok(body.has_transactional_ddl().then_some(body))
     }
 
     /// Whether a statement begins by numbering rows, which commits the transaction even if the table is temporary.

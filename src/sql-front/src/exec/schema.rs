@@ -87,7 +87,11 @@ impl Execution<'_> {
     /// Applies actions as one batch.
     pub(super) async fn apply_as_batch(&self, actions: &[SchemaAction], deadline: Instant) -> Result<()> {
         let (Some(batch), after) = self.draft_batch(actions, deadline).await? else { return Ok(()) };
-        self.check_rows_early(&batch, &*after, deadline).await?;
+        let drafting = self.check_rows_early(&batch, &*after, deadline).await?;
+        Execution { cluster: drafting.as_ref().unwrap_or(self.cluster), ..*self }.apply_batch(batch, deadline).await
+    }
+
+    async fn apply_batch(&self, batch: SchemaChange, deadline: Instant) -> Result<()> {
         self.context.began_writing.store(true, Ordering::Relaxed);
         self.cluster.change_schema(batch.clone(), deadline).await.map_err(|error| match error.code {
             // The dry run accepted these names, so the schema has changed since. A retry evaluates IF EXISTS again.

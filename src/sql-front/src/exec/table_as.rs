@@ -5,8 +5,10 @@ use crate::exec::unfinished::{UndoOnDrop, undo_deadline};
 use crate::expand::views;
 use crate::parse::parse_in_path;
 use crate::queries::QueryRequest;
+use crate::rights::required_rights;
 use crate::statement::{Insert, InsertSource, OnConflict, SchemaAction, Statement};
 use model::namespace::SearchPath;
+use model::routine::Language;
 use model::temporary::is_temporary;
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange};
@@ -22,9 +24,24 @@ use std::time::Instant;
 const WIDE_SCALE_MIN: u8 = 24;
 
 impl Execution<'_> {
+    /// Like `create_and_fill`. Where it can, it keeps others and a crash from finding the table without its rows.
+    pub(super) async fn create_table_as(&self, action: &SchemaAction, deadline: Instant) -> Result<u64> {
+        if let SchemaAction::CreateTableAs { name, clauses, query, with_data: true, .. } = action
+            && !clauses.split(' ').any(|word| word.eq_ignore_ascii_case("GLOBALLY"))
+            && let source = Statement::Query(query.clone())
+            && !may_reach_lua(&source, &*self.cluster.schema())
+            && let Some(cluster) = &self.in_own_transaction(&[&name.text], &*self.cluster.schema())?
+        {
+            let execution = Execution { cluster, ..*self };
+            execution.admit_and_lock(&source).await?;
+            return Box::pin(execution.create_and_fill(action, deadline)).await;
+        }
+        self.create_and_fill(action, deadline).await
+    }
+
     /// Creates a table with the query's columns and inserts the query's rows. Drops the table again if the insert
     /// fails.
-    pub(super) async fn create_table_as(&self, action: &SchemaAction, deadline: Instant) -> Result<u64> {
+    async fn create_and_fill(&self, action: &SchemaAction, deadline: Instant) -> Result<u64> {
         let SchemaAction::CreateTableAs { name, if_not_exists, columns, clauses, query, with_data } = action else {
             return Err(Error::internal("the action is not CREATE TABLE AS"));
         };
@@ -84,6 +101,15 @@ impl Execution<'_> {
         }
         count
     }
+}
+
+/// Whether a function of the query may call a Lua procedure, which cannot run beside uncommitted schema changes.
+fn may_reach_lua(query: &Statement, schema: &dyn Schema) -> bool {
+    let is_lua = |name: &String| schema.routine(name).is_some_and(|routine| routine.language == Language::Lua);
+    // A view may call functions too.
+    let is_table = |need: &RequiredRights| matches!(&need.on, PrivilegeTarget::Table(it) if schema.table(it).is_some());
+    schema.routine_names().iter().any(is_lua)
+        && !required_rights(query, schema).is_ok_and(|all| all.iter().all(is_table))
 }
 
 fn insert_of(name: &Name, query: &Query) -> Insert {

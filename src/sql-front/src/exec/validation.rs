@@ -14,7 +14,7 @@ use crate::statement::{SchemaAction, TableAlterationDraft};
 use model::constraints::TRAILING_SPACES_MAX;
 use model::validation::Validation;
 use model::{Alteration, Code, ColumnType, Error, ForeignKey, Index, Result, SchemaChange, Table, Value};
-use sql_cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
+use sql_cluster::{Cluster, HIDDEN_COLUMNS_SCHEMA, Schema};
 use sql_syntax::PUBLIC_SCHEMA;
 use sql_syntax::parts::{self, quoted_text};
 use sqlparser::ast::{Query, SetExpr, TableFactor};
@@ -81,17 +81,17 @@ impl Probe {
 
 impl Execution<'_> {
     /// Looks for violations before a batch that could not be undone is applied. `after` is the schema with the batch
-    /// applied.
+    /// applied. If the new values cannot be known, it returns a cluster on which the batch can be rolled back.
     ///
-    /// Errors: `ForeignKeyViolation`, `DuplicateKey`, and those of queries.
+    /// Errors: `ForeignKeyViolation`, `DuplicateKey`, and those of queries; `Unsupported` without such a cluster.
     pub(super) async fn check_rows_early(
         &self,
         change: &SchemaChange,
         after: &dyn Schema,
         deadline: Instant,
-    ) -> Result<()> {
+    ) -> Result<Option<Arc<dyn Cluster>>> {
         if self.cluster.has_transactional_ddl() || inverse(change).is_some() {
-            return Ok(());
+            return Ok(None);
         }
         let schema = self.cluster.schema();
         for validation in change.requested_validations() {
@@ -99,7 +99,11 @@ impl Execution<'_> {
             let Some(query) = probe.query_before(change, &*schema)? else {
                 let table = table_by_id(&*schema, probe.tables[0].table.id).filter(|_| validation.is_converted);
                 match table {
-                    Some(table) if self.has_rows(&table.name).await? => return Err(unpredictable_error(&validation)),
+                    Some(table) if self.has_rows(&table.name).await? => {
+                        let tables: Vec<_> = change.parts().iter().map(SchemaChange::object_name).collect();
+                        let drafting = self.in_own_transaction(&tables, after)?;
+                        return drafting.map(Some).ok_or_else(|| unpredictable_error(&validation));
+                    }
                     _ => continue,
                 }
             };
@@ -110,7 +114,7 @@ impl Execution<'_> {
                 return Err(error);
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Carries out the validations that an applied change has requested.

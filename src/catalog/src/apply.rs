@@ -179,7 +179,7 @@ impl State {
             Op::Programs(change) => self.change_programs(change, version),
             Op::ChangePlacement { change, by } => self.change_placement(*by, change, version),
             Op::Placement(step) => self.apply_placement_op(step, version),
-            Op::SchemaCommit { id } if self.is_commit_held(*id) => self.mark_held_change_built(),
+            Op::SchemaCommit { id } if self.holder_of_commit(*id).is_some() => self.mark_held_change_built(*id),
             Op::SchemaCommit { id } => self.schema_commit(*id, version).inspect(|_| self.record_schema_commit(index)),
             Op::SchemaAbort { id, reason } => self.schema_abort(*id, reason, version),
             Op::AssignBuckets { tier, owners } => self.assign_buckets(tier, owners, version),

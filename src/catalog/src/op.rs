@@ -53,6 +53,8 @@ pub const FORMAT_WITH_SHUFFLES: Format = Format(16);
 pub const FORMAT_17: Format = Format(17);
 /// The first format with table locks, schema changes in transactions, and several databases.
 pub const FORMAT_WITH_DRAFTS: Format = Format(18);
+/// Cluster format version 19. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
+pub const FORMAT_19: Format = Format(19);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -302,6 +304,10 @@ impl Op {
     pub fn format(&self) -> Format {
         match self {
             Op::RaiseFormat { format } => *format,
+            Op::ChangeAccess { change, .. } if change.admin_membership().is_some() => FORMAT_19,
+            Op::Transaction(TransactionOp { action: Action::Stage(step), .. }) => {
+                step.change.as_op(step.by).format().max(FORMAT_WITH_DRAFTS)
+            }
             Op::Transaction(_) | Op::SchemaPrepare { change: SchemaChange::Database(_), .. } => FORMAT_WITH_DRAFTS,
             Op::ChangeAccess { change, .. } if change.needs_databases() => FORMAT_WITH_DRAFTS,
             Op::SequenceSet { .. } => FORMAT_WITH_POSTGRES,

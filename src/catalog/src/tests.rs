@@ -147,8 +147,8 @@ fn op_for(state: &State, [kind, a, b, c]: [u8; 4]) -> Op {
             timeout_ms: u64::from(c),
             by: if b % 5 == 0 { pick(state.access.roles.keys().copied(), a, ADMIN) } else { ADMIN },
         },
-        18 => Op::SchemaCommit { id: state.schema.pending.as_ref().map_or(1, |p| p.id) },
-        19 => Op::SchemaAbort { id: state.schema.pending.as_ref().map_or(1, |p| p.id), reason: "late".into() },
+        18 => Op::SchemaCommit { id: state.schema.pending.first().map_or(1, |p| p.id) },
+        19 => Op::SchemaAbort { id: state.schema.pending.first().map_or(1, |p| p.id), reason: "late".into() },
         20 => Op::AssignBuckets { tier: tier_name, owners: vec![(BucketRange::new(1, 30), replicaset)] },
         21..=23 => {
             let buckets = BucketRange::new(u32::from(b % 32), u32::from(b % 32) + u32::from(b / 32));
@@ -197,6 +197,7 @@ fn access_change(state: &State, on: PrivilegeTarget, a: u8, b: u8) -> AccessChan
                 if_not_exists: b > 199,
                 valid_until_us: None,
                 can_create_databases: None,
+                is_superuser: None,
             }
         }
         2 => AccessChange::DropRoles { names: vec![role(a)], if_exists: false },
@@ -567,7 +568,7 @@ fn sequence_numbers_are_leased_once_without_changing_the_catalog_version() {
     let sequence = Sequence { max: 25, ..Sequence::default() };
     let create = SchemaChange::CreateSequence { name: "s".into(), sequence };
     asked.ok(Op::SchemaPrepare { change: create, timeout_ms: 0, by: ADMIN });
-    assert!(asked.0.schema.pending.is_none(), "nobody has to build anything");
+    assert!(asked.0.schema.pending.is_empty(), "nobody has to build anything");
     let (version, digest) = (asked.0.version, asked.0.digest().unwrap());
     let id = asked.0.sequences.by_name("s").unwrap().id;
     let lease = |from| Op::SequenceLease { id, from, count: 10 };

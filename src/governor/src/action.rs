@@ -32,7 +32,7 @@ pub enum Step {
     /// Make these members stop replicating from the old master and report their vector clocks. With `reach`, the final
     /// vector clock of the old master, they first wait briefly to catch up with it.
     Fence { replicaset: ReplicasetName, term: u64, instances: BTreeSet<InstanceName>, reach: Option<Vclock> },
-    /// Make these masters apply, or these replicas wait for, the pending schema change.
+    /// Make these masters apply, or these replicas wait for, a pending schema change.
     ApplySchema { id: SchemaChangeId, instances: BTreeSet<InstanceName> },
 }
 

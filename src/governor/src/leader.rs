@@ -44,7 +44,7 @@ pub struct Leader {
     instances: BTreeMap<InstanceName, InstanceObservation>,
     /// Steps that are running or backing off, by key, with the time until which they are not planned again.
     busy: BTreeMap<String, u64>,
-    pending_since: Option<(SchemaChangeId, u64)>,
+    pending_since: BTreeMap<SchemaChangeId, u64>,
     moves_since: BTreeMap<MoveId, u64>,
     /// The time when the governor's input (`View`) was last built.
     last_view: u64,
@@ -98,7 +98,7 @@ impl Leader {
             confirmed_at: 0,
             instances: BTreeMap::new(),
             busy: BTreeMap::new(),
-            pending_since: None,
+            pending_since: BTreeMap::new(),
             moves_since: BTreeMap::new(),
             last_view: now,
             looks_every,
@@ -222,10 +222,8 @@ impl Leader {
     /// Builds the input of the governor's rules from the catalog and this leader's observations.
     pub fn view<'s>(&mut self, state: &'s State, raft: RaftMembership, now: u64) -> View<'s> {
         self.discount_pause(now);
-        let pending = state.schema.pending.as_ref().map(|pending| pending.id);
-        if self.pending_since.map(|(id, _)| id) != pending {
-            self.pending_since = pending.map(|id| (id, now));
-        }
+        let first_seen = |id| (id, self.pending_since.get(&id).copied().unwrap_or(now));
+        self.pending_since = state.schema.pending.iter().map(|pending| first_seen(pending.id)).collect();
         let is_unthrottled =
             state.settings.boolean(Setting::Balance) && state.settings.integer_as_usize(Setting::MoveMibPerS) == 0;
         self.moves_since.retain(|id, _| is_unthrottled && state.placement.moves.contains_key(id));
@@ -250,7 +248,7 @@ impl Leader {
             state,
             raft,
             instances: self.instances.iter().map(observed).collect(),
-            pending_ms: self.pending_since.map_or(0, |(_, since)| since_ms(since)),
+            pending_ms: self.pending_since.iter().map(|(id, since)| (*id, since_ms(*since))).collect(),
             moves_ms: self.moves_since.iter().map(|(id, since)| (*id, since_ms(*since))).collect(),
             busy: self.busy.keys().cloned().collect(),
             survey: Arc::clone(&self.size_survey),
@@ -260,9 +258,8 @@ impl Leader {
                 .map(|(tier, (_, since))| (tier.clone(), since_ms(*since)))
                 .collect(),
         };
-        if crate::rules::schema::is_untimed(&view) {
-            self.pending_since = pending.map(|id| (id, now));
-        }
+        let untimed = state.schema.pending.iter().filter(|pending| rules::schema::is_untimed(&view, pending));
+        self.pending_since.extend(untimed.map(|pending| (pending.id, now)));
         view
     }
 
@@ -274,7 +271,7 @@ impl Leader {
             let shift = |since: &mut u64| *since = now.min(*since + passed);
             self.instances.values_mut().for_each(|known| shift(&mut known.last_response));
             self.moves_since.values_mut().for_each(shift);
-            self.pending_since.iter_mut().for_each(|(_, since)| shift(since));
+            self.pending_since.values_mut().for_each(shift);
         }
     }
 }
@@ -319,10 +316,10 @@ mod tests {
             database: Default::default(),
         };
         let mut schema = Schema::default();
-        schema.pending = Some(pending);
+        schema.pending = pending.into();
         let state = State { schema: Shared::new(schema), ..State::default() };
         let mut leader = Leader::new(0, LOOK);
-        let mut pending_ms = |now| leader.view(&state, RaftMembership::default(), now).pending_ms;
+        let mut pending_ms = |now| leader.view(&state, RaftMembership::default(), now).pending_ms[&1];
         assert_eq!(pending_ms(0), 0);
         assert_eq!(pending_ms(LOOK), 50);
         assert_eq!(pending_ms(LOOK + 3_600_000 * MS), 50);

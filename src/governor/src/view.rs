@@ -20,9 +20,9 @@ pub struct View<'a> {
     pub raft: RaftMembership,
     /// The observations of each instance; absent if there are none yet.
     pub instances: BTreeMap<InstanceName, InstanceReport>,
-    /// Milliseconds since this leader first saw the pending schema change. For one without a timeout of its own, since it
-    /// last saw all the masters that the change needs.
-    pub pending_ms: u64,
+    /// Milliseconds since this leader first saw each pending schema change. For one without a timeout of its own, since
+    /// it last saw all the masters that the change needs.
+    pub pending_ms: BTreeMap<SchemaChangeId, u64>,
     /// Milliseconds for which this leader has seen each move run unthrottled.
     pub moves_ms: BTreeMap<MoveId, u64>,
     /// Keys of steps that are running, or are backing off after a failure.
@@ -74,8 +74,7 @@ pub struct InstanceReport {
     pub max_format: Format,
     /// The instance's replication configuration.
     pub follows: Option<Upstream>,
-    /// The instance's progress with the pending schema change.
-    pub schema: Option<SchemaReport>,
+    pub schema: SchemaReport,
     /// Set once the instance is fenced: it has stopped replicating from the previous term's master.
     pub fenced: Option<FenceReport>,
     /// As a master: members in sync that do not acknowledge writes, for longer than `offline_after_ms`.
@@ -103,13 +102,9 @@ pub struct CaughtUpReplicas {
     pub members: BTreeMap<InstanceName, u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SchemaReport {
-    pub id: SchemaChangeId,
-    /// The reason why the change failed on this instance, such as a duplicate key in a new unique index; None on
-    /// success.
-    pub error: Option<String>,
-}
+/// The schema changes of which an instance has done its part, each with the reason if it has failed there, such as a
+/// duplicate key in a new unique index.
+pub type SchemaReport = BTreeMap<SchemaChangeId, Option<String>>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FenceReport {

@@ -58,7 +58,7 @@ fn assert_in_order(world: &World, log: &str) {
     assert!(world.state.placement.maps.len() == 1, "nothing is distributed\n{log}");
     let all_online = topology.instances.values().filter(known).all(|i| i.is_online());
     if all_online && !world.moves_held {
-        assert!(world.state.schema.pending.is_none(), "{log}");
+        assert!(world.state.schema.pending.is_empty(), "{log}");
         let map = world.state.placement.map(&"default".into()).unwrap();
         let leaving: Vec<_> = topology.instances.values().filter(|i| i.expelling && known(i)).collect();
         let heavy = |r: &catalog::Replicaset| r.weight > 0 && !topology.is_draining(&r.name);

@@ -291,6 +291,9 @@ pub enum AccessChange {
         /// CREATEDB or NOCREATEDB. From format 18 on.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         can_create_databases: Option<bool>,
+        /// SUPERUSER or NOSUPERUSER, which grant or revoke the role `admin`. From format 19 on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        is_superuser: Option<bool>,
     },
     AlterRole {
         name: String,
@@ -303,6 +306,9 @@ pub enum AccessChange {
         /// CREATEDB or NOCREATEDB. From format 18 on.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         can_create_databases: Option<bool>,
+        /// SUPERUSER or NOSUPERUSER, which grant or revoke the role `admin`. From format 19 on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        is_superuser: Option<bool>,
     },
     SetAudit {
         name: String,
@@ -417,6 +423,18 @@ impl AccessChange {
         }
     }
 
+    /// The change of membership that SUPERUSER or NOSUPERUSER stands for.
+    pub fn admin_membership(&self) -> Option<Self> {
+        let (Self::CreateRole { name, is_superuser, .. } | Self::AlterRole { name, is_superuser, .. }) = self else {
+            return None;
+        };
+        let (roles, members) = (vec!["admin".to_owned()], vec![name.clone()]);
+        is_superuser.map(|is_wanted| match is_wanted {
+            true => Self::GrantRoles { roles, to: members, grantable: false },
+            false => Self::RevokeRoles { roles, from: members, option_only: false, cascade: false },
+        })
+    }
+
     /// Whether the change needs the format that has several databases.
     pub fn needs_databases(&self) -> bool {
         match self {
@@ -481,14 +499,16 @@ impl AccessChange {
             Some(time_us) => format!(" valid until {}", crate::Value::TimestampTz(time_us)),
         };
         let creates = self.can_create_databases().map_or("", |can| if can { " createdb" } else { " nocreatedb" });
+        let admin = self.admin_membership().map_or_else(String::new, |it| format!("; {}", it.describe()));
         match self {
             AccessChange::InDatabase { name, change } => format!("in database {name}: {}", change.describe()),
             AccessChange::AlterDatabase { name, alteration } => format!("alter database {name} {alteration}"),
             AccessChange::CreateRole { name, can_log_in, verifier, .. } => {
-                format!("create role {name}{}{creates}{expiry}", login_options(Some(*can_log_in), verifier.as_ref()))
+                let login = login_options(Some(*can_log_in), verifier.as_ref());
+                format!("create role {name}{login}{creates}{expiry}{admin}")
             }
             AccessChange::AlterRole { name, can_log_in, verifier, .. } => {
-                format!("alter role {name}{}{creates}{expiry}", login_options(*can_log_in, verifier.as_ref()))
+                format!("alter role {name}{}{creates}{expiry}{admin}", login_options(*can_log_in, verifier.as_ref()))
             }
             AccessChange::SetAudit { name, audited } => format!("alter role {name} set audit '{audited}'"),
             AccessChange::RenameRole { name, to } => format!("rename role {name} to {to}"),

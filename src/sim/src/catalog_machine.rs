@@ -115,7 +115,7 @@ impl Catalog {
 
     fn schema(&self, rng: &mut Rng) -> Op {
         let name = format!("t{}", rng.range(0, 4));
-        match (&self.state.schema.pending, rng.range(0, 6)) {
+        match (self.state.schema.pending.first(), rng.range(0, 6)) {
             (Some(pending), 0..=3) => Op::SchemaCommit { id: pending.id },
             (Some(pending), 4) => Op::SchemaAbort { id: pending.id, reason: "the simulator wants it so".into() },
             (_, 0) => Op::SchemaPrepare {

@@ -227,8 +227,8 @@ pub struct AccessStatement {
     pub password: Option<Password>,
     /// The text of VALID UNTIL, which is read in the session's time zone.
     pub valid_until: Option<String>,
-    /// SUPERUSER or NOSUPERUSER of ALTER ROLE, which grant or revoke the role `admin` after `change`.
-    pub is_superuser: Option<bool>,
+    /// The roles after GRANTED BY in grants of memberships, which `pg_dumpall` writes.
+    pub grantors: Vec<String>,
     /// Set for DROP OWNED, which drops the roles' objects before `change`; true with CASCADE.
     pub drops_owned: Option<bool>,
     /// The routines that `change` names, whose parameter types have to match.
@@ -247,7 +247,7 @@ impl From<AccessChange> for AccessStatement {
             change,
             password: None,
             valid_until: None,
-            is_superuser: None,
+            grantors: Vec::new(),
             drops_owned: None,
             routines: Vec::new(),
             ignored_privileges: Vec::new(),

@@ -15,7 +15,7 @@ const TRANSACTIONS = `SELECT * FROM _pico_transaction ORDER BY started_at LIMIT 
 const WAITS = `SELECT l.*, t.client, t.statement, t.statement_started_at
   FROM _pico_lock l LEFT JOIN _pico_transaction t ON t.id = l.transaction_id
   WHERE NOT l.granted ORDER BY l.transaction_id LIMIT ${ROWS_MAX}`;
-const SCHEMA_CHANGE = 'SELECT * FROM _pico_schema_change ORDER BY instance';
+const SCHEMA_CHANGE = 'SELECT * FROM _pico_schema_change ORDER BY id, instance';
 const SESSIONS = `SELECT pid, usename, application_name, client_addr, client_port, xact_start, state_change, state,
   wait_event_type, query FROM pg_catalog.pg_stat_activity WHERE state <> 'idle' ORDER BY xact_start LIMIT ${ROWS_MAX}`;
 // Without the filter, the console's own queries would fill the list of an idle cluster.
@@ -79,7 +79,7 @@ function schemaChange(rows) {
     ['Phase', it => it.phase, 'wide'],
     ['Rows done', number('rows_done'), 'number'],
     ['Rows in all', number('rows_total'), 'number'],
-  ], {key: it => it.instance, none: 'No schema change is running.'});
+  ], {key: it => `${it.id} ${it.instance}`, none: 'No schema change is running.'});
 }
 
 function sessions(rows) {

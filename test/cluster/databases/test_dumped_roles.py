@@ -48,3 +48,22 @@ def test_superuser_is_the_membership_in_admin(admin, connect):
         admin.execute(text)
         assert rows(admin, IS_SUPERUSER) == [(expected,)], text
     assert ["stays a superuser" in it for it in warnings] == [True]
+
+
+def test_a_new_user_can_be_a_superuser(admin, connect):
+    admin.execute(USERS)
+    admin.execute("CREATE USER IF NOT EXISTS bob SUPERUSER")
+    assert rows(admin, IS_SUPERUSER) == [(False,)]
+    assert sqlstate(connect("postgres", "bob"), "CREATE USER eve SUPERUSER") == "42501"
+    admin.execute("DROP USER bob")
+    admin.execute("CREATE ROLE bob SUPERUSER CREATEDB CREATEROLE INHERIT LOGIN")
+    assert rows(admin, IS_SUPERUSER) == [(True,)]
+
+
+def test_another_grantor_of_a_role_gives_a_warning(admin):
+    admin.execute(USERS)
+    warnings = []
+    admin.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+    for grantor in "admin", "CURRENT_USER", "ann":
+        admin.execute(f"GRANT ann TO bob GRANTED BY {grantor}")
+    assert ['GRANTED BY "ann" has no effect' in it for it in warnings] == [True]

@@ -74,3 +74,13 @@ def test_a_lock_comes_before_the_snapshot(sessions):
     sessions[0].execute(f"{BEGIN}; LOCK t")
     sessions[1].execute("CREATE TABLE w (id int)")
     assert value(sessions[0], "SELECT count(*) FROM pg_class WHERE relname = 'w'") == 1
+
+
+def test_own_changes_are_added_to_the_snapshot(sessions):
+    own, other = sessions[:2]
+    names = "SELECT string_agg(relname::text, ' ' ORDER BY relname) FROM pg_class WHERE relname ~ '^[a-z]$'"
+    own.execute(f"{BEGIN}; SAVEPOINT s; SELECT 1")
+    other.execute("CREATE TABLE w (id int); DROP TABLE u")
+    for change, expected in ("CREATE TABLE x (id serial)", "t u x"), ("DROP TABLE t", "u x"), ("ROLLBACK TO s", "t u"):
+        own.execute(change)
+        assert value(own, names) == expected, change

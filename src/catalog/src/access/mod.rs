@@ -602,15 +602,19 @@ impl State {
     }
 
     fn apply_access_change(&self, by: &Identity, change: &AccessChange, access: &mut Access) -> Result<()> {
+        let set_options = |access: &mut Access, name: &str| {
+            roles::set_attributes(access, by, name, change)?;
+            change.admin_membership().map_or(Ok(()), |membership| self.apply_access_change(by, &membership, access))
+        };
         match change {
             AccessChange::CreateRole { name, can_log_in, verifier, if_not_exists, .. } => {
                 let is_new = access.find_role(name).is_none();
                 roles::create(access, by, name, *can_log_in, verifier.as_ref(), *if_not_exists)?;
-                if is_new { roles::set_attributes(access, by, name, change) } else { Ok(()) }
+                if is_new { set_options(access, name) } else { Ok(()) }
             }
             AccessChange::AlterRole { name, can_log_in, verifier, .. } => {
                 roles::alter(access, by, name, *can_log_in, verifier.as_ref())?;
-                roles::set_attributes(access, by, name, change)
+                set_options(access, name)
             }
             AccessChange::InDatabase { name, change } => {
                 self.access_after_change_in(by.role, name, change).map(|after| *access = after)

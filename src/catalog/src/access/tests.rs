@@ -35,7 +35,7 @@ impl Cluster {
 
     fn schema(&mut self, by: RoleId, change: SchemaChange) -> Result<u64, Error> {
         self.apply(Op::SchemaPrepare { change, timeout_ms: 0, by })?;
-        match self.state.schema.pending.as_ref().map(|pending| pending.id) {
+        match self.state.schema.pending.first().map(|pending| pending.id) {
             Some(id) => self.apply(Op::SchemaCommit { id }),
             None => Ok(0),
         }
@@ -53,6 +53,7 @@ impl Cluster {
             if_not_exists: false,
             valid_until_us: None,
             can_create_databases: None,
+            is_superuser: None,
         };
         self.change(ADMIN, change).unwrap();
     }
@@ -293,6 +294,7 @@ fn invalid_access_changes_are_refused() {
         if_not_exists: false,
         valid_until_us: None,
         can_create_databases: None,
+        is_superuser: None,
     };
     let to_public = AccessChange::GrantRoles { roles: vec!["u0".into()], to: vec!["public".into()], grantable: false };
     for (change, code) in [
@@ -316,6 +318,7 @@ fn invalid_access_changes_are_refused() {
                 verifier: None,
                 valid_until_us: None,
                 can_create_databases: None,
+                is_superuser: None,
             },
             Code::AccessDenied,
         ),

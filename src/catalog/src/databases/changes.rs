@@ -90,7 +90,7 @@ impl State {
         self.within(database, |state| state.schema.make_mut().apply_interim_definitions(&staging));
         let (is_instant, staging, schema) = (staging.is_instant, Some(Shared::new(staging)), self.schema.make_mut());
         schema.version = version;
-        schema.pending = Some(PendingChange { id, change, table: 0, index, timeout_ms, staging, database });
+        schema.pending = PendingChange { id, change, table: 0, index, timeout_ms, staging, database }.into();
         if is_instant {
             return self.schema_commit(id, version);
         }

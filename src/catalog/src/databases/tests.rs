@@ -24,7 +24,7 @@ fn create(name: &str, template: &str) -> SchemaChange {
 fn make_in(state: &mut State, database: DatabaseId, change: SchemaChange, commits: bool) -> Result<()> {
     let entry = Entry { database, ..Entry::new(Op::SchemaPrepare { change, timeout_ms: 0, by: ADMIN }) };
     state.apply(state.index + 1, &entry).into_result()?;
-    let Some(id) = state.schema.pending.as_ref().map(|pending| pending.id) else { return Ok(()) };
+    let Some(id) = state.schema.pending.first().map(|pending| pending.id) else { return Ok(()) };
     apply(state, if commits { Op::SchemaCommit { id } } else { Op::SchemaAbort { id, reason: "test".into() } })
         .map(drop)
 }

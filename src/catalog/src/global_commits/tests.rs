@@ -24,7 +24,7 @@ fn cluster() -> State {
     for name in ["a", "b"] {
         let change = SchemaChange::CreateTable { table: table(name, true) };
         apply(&mut state, Op::SchemaPrepare { change, timeout_ms: 0, by: ADMIN }).unwrap();
-        let id = state.schema.pending.as_ref().unwrap().id;
+        let id = state.schema.pending.first().unwrap().id;
         apply(&mut state, Op::SchemaCommit { id }).unwrap();
     }
     state

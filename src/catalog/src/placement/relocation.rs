@@ -200,7 +200,7 @@ impl State {
         if let Some((name, _)) = self.programs.roles.iter().find(|(_, role)| role.running_migrations().is_some()) {
             return Err(Error::new(Code::InUse, format!("the migrations of role \"{name}\" are running")));
         }
-        match &self.schema.pending {
+        match self.schema.pending.first() {
             Some(pending) => {
                 Err(conflict(format!("a schema change of \"{}\" is under way", pending.change.object_name())))
             }

@@ -281,7 +281,7 @@ impl State {
         let (schema, programs) = (&self.schema, &self.programs);
         let (table_id_last, sequence_id_last) =
             self.restores.cancelled.map_or((TABLE_ID_FIRST - 1, 0), |it| (it.table_id_last, it.sequence_id_last));
-        let what = if schema.table_id_last > table_id_last || schema.pending.is_some() {
+        let what = if schema.table_id_last > table_id_last || !schema.pending.is_empty() {
             "has or had tables"
         } else if self.sequences.id_last > sequence_id_last {
             "has or had sequences"
@@ -446,7 +446,7 @@ impl State {
 
     /// Describes the change that a backup must wait for, because its catalog would not match its rows.
     pub fn change_that_delays_backup(&self) -> Option<String> {
-        if let Some(pending) = &self.schema.pending {
+        if let Some(pending) = self.schema.pending.first() {
             return Some(format!("the schema change of \"{}\"", pending.change.object_name()));
         }
         let deployed = self.programs.roles.values().find(|role| role.rollout.is_some());

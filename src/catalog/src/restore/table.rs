@@ -155,7 +155,7 @@ impl State {
         let is_as_planned = table.location.present.iter().all(|tiering| tiering.tiers().iter().all(has_tier))
             && table.columns.iter().filter_map(|column| column.generated.as_ref()).all(has_sequence)
             && table.triggers.iter().all(|trigger| self.schema.check_functions_of_trigger(trigger).is_ok());
-        if self.schema.pending.is_some() || !is_as_planned {
+        if !self.schema.pending.is_empty() || !is_as_planned {
             return Err(conflict("the schema or the tiers are being changed".into()));
         }
         Ok(())

@@ -22,7 +22,7 @@ fn apply(state: &mut State, op: Op) -> Result<u64> {
 
 fn change_schema(state: &mut State, change: SchemaChange) -> Result<()> {
     apply(state, Op::SchemaPrepare { change, timeout_ms: 0, by: ADMIN })?;
-    let id = state.schema.pending.as_ref().unwrap().id;
+    let id = state.schema.pending.first().unwrap().id;
     apply(state, Op::SchemaCommit { id }).map(drop)
 }
 
@@ -105,6 +105,7 @@ fn auditing_and_revocations_of_the_new_cluster_stay() {
         if_not_exists: false,
         valid_until_us: None,
         can_create_databases: None,
+        is_superuser: None,
     };
     apply(&mut backup, Op::ChangeAccess { change, by: ADMIN }).unwrap();
     let (on, from) = (vec![PrivilegeTarget::Database], vec!["public".into()]);

@@ -1,6 +1,6 @@
 //! The ids and the outcomes of recent schema changes, which belong to the cluster and not to a database.
 
-use super::{PendingChange, Schema, SchemaChangeId};
+use super::{PendingChanges, Schema, SchemaChangeId};
 use std::mem::swap;
 
 /// The number of past changes whose outcomes are remembered.
@@ -22,10 +22,11 @@ impl Schema {
         self.id_last
     }
 
-    /// Takes the pending change, and the record of the finished ones, from another schema.
+    /// Takes the pending changes, and the record of the finished ones, from another schema.
     pub(crate) fn copy_history_from(&mut self, other: &Schema) {
         (self.pending, self.id_last, self.overtaken) = (other.pending.clone(), other.id_last, other.overtaken);
         (self.finished, self.prepared) = (other.finished.clone(), other.prepared.clone());
+        self.concurrent.clone_from(&other.concurrent);
     }
 
     /// Exchanges the fields that all databases share.
@@ -36,16 +37,18 @@ impl Schema {
         swap(&mut self.prepared, &mut other.prepared);
         swap(&mut self.truncated, &mut other.truncated);
         swap(&mut self.overtaken, &mut other.overtaken);
+        swap(&mut self.concurrent, &mut other.concurrent);
         swap(&mut self.id_last, &mut other.id_last);
         swap(&mut self.table_id_last, &mut other.table_id_last);
     }
 
     pub(crate) fn finish(&mut self, id: SchemaChangeId, reason: Option<String>) {
-        self.pending = None;
+        self.pending.0.retain(|pending| pending.id != id);
         self.finished.insert(id, reason);
         // An overtaken change has a low id, but has finished late.
-        while self.finished.len() > FINISHED_MAX
-            && let Some(oldest) = self.finished.keys().copied().find(|id| *id != self.overtaken.0)
+        let is_late = |id: &SchemaChangeId| *id == self.overtaken.0 || self.concurrent.contains(id);
+        while self.finished.len() > FINISHED_MAX + self.concurrent.len()
+            && let Some(oldest) = self.finished.keys().copied().find(|id| !is_late(id))
         {
             self.finished.remove(&oldest);
         }
@@ -58,9 +61,15 @@ impl Schema {
         self.finish(self.id_last, None);
     }
 
-    /// Makes a change the pending one again, after another has overtaken it.
-    pub(crate) fn resume(&mut self, pending: PendingChange) {
-        (self.overtaken, self.pending) = ((pending.id, self.id_last), Some(pending));
+    /// Makes changes pending again, after another has overtaken them or has begun beside them.
+    pub(crate) fn resume(&mut self, earlier: &PendingChanges) {
+        self.overtaken = (earlier.first().map_or(0, |oldest| oldest.id), self.id_last);
+        self.pending.0.splice(..0, earlier.iter().cloned());
+        if self.pending.len() > 1 {
+            self.concurrent.retain(|id| !self.pending.has(*id));
+            self.concurrent.splice(..0, self.pending.iter().map(|pending| pending.id));
+            self.concurrent.truncate(FINISHED_MAX);
+        }
     }
 
     /// Whether a change may have been committed before the masters had its spaces.
@@ -70,11 +79,11 @@ impl Schema {
 
     /// Whether a change that was prepared is committed or aborted.
     pub fn is_finished(&self, id: SchemaChangeId) -> bool {
-        id <= self.last_finished_change_id() && self.pending.as_ref().is_none_or(|pending| pending.id != id)
+        id <= self.last_finished_change_id() && !self.pending.has(id)
     }
 
     pub(crate) fn finished_count(&self) -> u64 {
         let last = self.last_finished_change_id();
-        last - u64::from(self.pending.as_ref().is_some_and(|pending| pending.id < last))
+        last - self.pending.iter().filter(|pending| pending.id < last).count() as u64
     }
 }

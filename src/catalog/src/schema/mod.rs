@@ -1,4 +1,4 @@
-//! The tables, views and routines of a database, and the pending schema change.
+//! The tables, views and routines of a database, and the pending schema changes.
 //!
 //! A change is prepared, then committed or aborted. Every master builds new tables and indexes while the change is
 //! pending, and drops them after an abort. Tables, indexes and rows are destroyed only after the commit, so that an
@@ -15,6 +15,7 @@ mod history;
 mod namespaces;
 mod old_rules;
 pub mod owned_sequences;
+mod pending;
 pub(crate) mod routines;
 pub mod sequences;
 pub mod tables;
@@ -24,10 +25,11 @@ pub mod types;
 pub(crate) mod views;
 pub(crate) mod work;
 
+pub use pending::{PendingChange, PendingChanges};
+
 use crate::access::Object;
 use crate::apply::{Change, Changes, conflict};
 use crate::op::FORMAT_WITH_POSTGRES;
-use crate::schema::batch::StagedBatch;
 use crate::schema::comments::ObjectComments;
 use crate::schema::extensions::Extensions;
 use crate::settings::Setting;
@@ -37,8 +39,8 @@ use model::database::DatabaseChange;
 use model::error::unknown_name_error;
 use model::namespace::Namespaces;
 use model::{
-    Alteration, Code, ColumnRewrites, DatabaseId, Distribution, Error, Generated, Index, Result, RoleId, Routine,
-    RoutineId, SchemaChange, SequenceId, Table, TableId, TableState, View,
+    Alteration, Code, ColumnRewrites, Distribution, Error, Generated, Index, Result, RoleId, Routine, RoutineId,
+    SchemaChange, SequenceId, Table, TableId, TableState, View,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -55,24 +57,6 @@ pub const INDEX_ID_MAX: u32 = 127;
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
 /// The timeout of a change that its statement aborts. It runs for as long as all masters work on it. Since format 18.
 pub const UNTIL_CANCELLED: u64 = u64::MAX;
-
-/// The pending schema change, with its ids filled in.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct PendingChange {
-    pub id: SchemaChangeId,
-    pub change: SchemaChange,
-    /// The id of the table that is created, changed or dropped; 0 for other objects.
-    pub table: TableId,
-    /// The log index of the change's `SchemaPrepare`.
-    pub index: u64,
-    pub timeout_ms: u64,
-    /// The validated DDL batch; None for a single change.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub staging: Option<Shared<StagedBatch>>,
-    /// The database of its objects; for CREATE DATABASE, the template.
-    #[serde(default, skip_serializing_if = "DatabaseId::is_main")]
-    pub database: DatabaseId,
-}
 
 /// All tables, views and routines, by name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -96,7 +80,7 @@ pub struct Schema {
     pub types: BTreeMap<String, Shared<types::OwnedType>>,
     #[serde(default, skip_serializing_if = "crate::op::is_default")]
     pub namespaces: Namespaces,
-    pub pending: Option<PendingChange>,
+    pub pending: PendingChanges,
     /// The last finished changes: the reason of the abort, or None if committed.
     pub finished: BTreeMap<SchemaChangeId, Option<String>>,
     /// The ids of recent schema changes, by the Raft log index of their `SchemaPrepare` entry.
@@ -108,6 +92,9 @@ pub struct Schema {
     /// The last change that was overtaken, and the last one that has overtaken any. Since format 18.
     #[serde(default, skip_serializing_if = "crate::op::is_default")]
     overtaken: (SchemaChangeId, SchemaChangeId),
+    /// The changes that were last seen pending beside others, most recent first. Since format 19.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    concurrent: Vec<SchemaChangeId>,
     pub(crate) table_id_last: TableId,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) routine_id_last: RoutineId,
@@ -131,12 +118,13 @@ impl Default for Schema {
             extensions: Extensions::default(),
             types: BTreeMap::new(),
             namespaces: Namespaces::default(),
-            pending: None,
+            pending: PendingChanges::default(),
             finished: BTreeMap::new(),
             prepared: BTreeMap::new(),
             truncated: BTreeMap::new(),
             id_last: 0,
             overtaken: (0, 0),
+            concurrent: Vec::new(),
             table_id_last: TABLE_ID_FIRST - 1,
             routine_id_last: 0,
             index_id_last: Shared::default(),
@@ -276,7 +264,7 @@ impl State {
             }
         }
         self.schema.make_mut().pending =
-            Some(PendingChange { id, change, table, index, timeout_ms, staging, database: self.database() });
+            PendingChange { id, change, table, index, timeout_ms, staging, database: self.database() }.into();
         if is_instant {
             return self.schema_commit(id, version);
         }
@@ -288,7 +276,7 @@ impl State {
     }
 
     pub(crate) fn check_no_pending_change(&self) -> Result<()> {
-        let Some(pending) = &self.schema.pending else { return Ok(()) };
+        let Some(pending) = self.schema.pending.first() else { return Ok(()) };
         Err(conflict(format!("another schema change, of \"{}\", is under way", pending.change.object_name())))
     }
 
@@ -525,8 +513,8 @@ impl State {
                 .map(|()| vec![Change::Access])
                 .or_else(|error| self.schema_abort(id, &error.to_string(), version));
         }
-        if let Some((transaction, step)) = pending.staging.as_ref().and_then(|batch| batch.step.as_ref()) {
-            let appended = self.append_step(*transaction, step).inspect(|_| self.schema.make_mut().finish(id, None));
+        if let Some((transaction, step)) = pending.step() {
+            let appended = self.append_step(transaction, step).inspect(|_| self.schema.make_mut().finish(id, None));
             return appended.or_else(|error| self.schema_abort(id, &error.to_string(), version));
         }
         let parts = match &pending.staging {
@@ -662,9 +650,8 @@ impl State {
 
     fn abort_pending(&mut self, pending: PendingChange, reason: String, version: u64) -> Changes {
         let (id, schema) = (pending.id, self.schema.make_mut());
-        let is_step = schema.pending_step().is_some();
         schema.finish(id, Some(reason.clone()));
-        if is_step {
+        if pending.step().is_some() {
             return Ok(vec![Change::Draft]);
         }
         schema.version = version;
@@ -687,8 +674,7 @@ impl State {
     }
 
     fn require_pending(&self, id: SchemaChangeId) -> Result<&PendingChange> {
-        let pending = self.schema.pending.as_ref().filter(|pending| pending.id == id);
-        pending.ok_or_else(|| conflict(format!("schema change {id} is not under way")))
+        self.schema.pending.find(id).ok_or_else(|| conflict(format!("schema change {id} is not under way")))
     }
 
     /// Only validates the write: the module stores the rows.

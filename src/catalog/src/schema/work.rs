@@ -1,9 +1,9 @@
-//! The work that every master must do before the pending schema change can be committed.
+//! The work that every master must do before a pending schema change can be committed.
 
 use crate::op::FORMAT_WITH_DDL_BATCHES;
-use crate::schema::Schema;
+use crate::schema::{PendingChange, Schema, SchemaChangeId};
 use crate::state::State;
-use model::{Alteration, Index, SchemaChange, Table, TableId};
+use model::{Alteration, Index, SchemaChange, Table, TableId, TransactionId};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
@@ -40,6 +40,11 @@ impl PendingTableWork {
         Self { table, rows: ExistingRowsAction::None, adds_unique: false, replaces: None, read_as: None }
     }
 
+    /// The table, and the one that it replaces.
+    pub fn tables(&self) -> impl Iterator<Item = TableId> {
+        self.replaces.into_iter().chain([self.table.id])
+    }
+
     pub(crate) fn add_index(&mut self, index: Index) {
         // Old rows lack an added column, so Tarantool would index NULL instead of the column's default.
         let mut fills = index.columns.iter().filter_map(|at| self.table.columns.get(*at)?.added.as_ref());
@@ -54,7 +59,7 @@ impl PendingTableWork {
 impl Schema {
     /// Whether a unique index is being built on the table's rows.
     pub fn is_building_unique_index(&self, table: TableId) -> bool {
-        self.pending.as_ref().is_some_and(|pending| match (&pending.staging, &pending.change) {
+        self.pending.iter().any(|pending| match (&pending.staging, &pending.change) {
             (Some(staging), _) => staging.work.iter().any(|work| work.table.id == table && work.adds_unique),
             (None, SchemaChange::CreateIndex { index, .. }) => index.unique && pending.table == table,
             _ => false,
@@ -63,9 +68,28 @@ impl Schema {
 }
 
 impl State {
-    /// The work for the pending change; empty if it only drops or truncates.
+    /// The work for all pending changes.
     pub fn pending_table_work(&self) -> Cow<'_, [PendingTableWork]> {
-        let Some(pending) = &self.schema.pending else { return Cow::default() };
+        match &self.schema.pending[..] {
+            [only] => self.table_work(only.id),
+            all => all.iter().flat_map(|pending| self.table_work(pending.id).into_owned()).collect(),
+        }
+    }
+
+    /// The pending change that works on a table.
+    pub fn pending_change_of(&self, table: TableId) -> Option<&PendingChange> {
+        let has_table = |id| self.table_work(id).iter().flat_map(PendingTableWork::tables).any(|it| it == table);
+        self.schema.pending.iter().find(|pending| has_table(pending.id))
+    }
+
+    /// The transaction whose pending step works on a table.
+    pub fn drafter_at_work_on(&self, table: TableId) -> Option<TransactionId> {
+        self.pending_change_of(table)?.step().map(|(transaction, _)| transaction)
+    }
+
+    /// The work for a change; empty if it is not pending, or only drops or truncates.
+    pub fn table_work(&self, change: SchemaChangeId) -> Cow<'_, [PendingTableWork]> {
+        let Some(pending) = self.schema.pending.find(change) else { return Cow::default() };
         if let Some(staging) = &pending.staging {
             return Cow::Borrowed(&staging.work);
         }

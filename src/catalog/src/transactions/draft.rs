@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Marks the versions of a draft's definitions, so that no cache takes them for committed ones.
 const DRAFT_VERSION: u64 = 1 << 62;
+const EARLIER_VERSION: u64 = 1 << 61;
 
 pub fn is_draft_version(version: u64) -> bool {
     version >= DRAFT_VERSION
@@ -88,7 +89,7 @@ impl State {
             || self.spaces_of_drafts().any(|it| it.name == name && it.location.database == self.database())
     }
 
-    /// The spaces that drafts and the pending change create or extend.
+    /// The spaces that drafts and the pending changes create or extend.
     pub fn uncommitted_spaces(&self) -> Vec<TableId> {
         let work = self.pending_table_work();
         self.spaces_of_drafts().chain(work.iter().map(|work| &work.table)).map(|table| table.id).collect()
@@ -125,13 +126,26 @@ impl State {
         steps.iter().try_for_each(|step| after.replay(step)).map(|()| after)
     }
 
+    /// This earlier state with the draft that a `view` shows, if any; None if the draft builds on later changes.
+    pub fn with_draft_of(&self, view: &State) -> Option<State> {
+        let mut after = self.in_database(view.database());
+        if is_draft_version(view.schema.version) {
+            let (_, draft) = view.transactions.drafts().find(|(_, it)| it.schema.version == view.schema.version)?;
+            after = after.with_steps(&draft.steps).ok()?;
+            // Caches must take it neither for the earlier state nor for the view.
+            let version = view.schema.version | EARLIER_VERSION;
+            (after.schema.make_mut().version, after.access.make_mut().version) = (version, version);
+        }
+        Some(after)
+    }
+
     fn store_draft(&mut self, id: TransactionId, draft: Draft, view: State) {
         let State { mut schema, mut access, sequences, .. } = view;
         // One entry can change several drafts.
         let position = self.transactions.all.iter().position(|open| open.id == id).unwrap_or(0);
         let version = DRAFT_VERSION | self.index << 16 | position as u64;
         (schema.make_mut().version, access.make_mut().version) = (version, version);
-        schema.make_mut().pending = None;
+        schema.make_mut().pending.0.clear();
         let draft = (!draft.steps.is_empty()).then(|| Shared::new(Draft { schema, access, sequences, ..draft }));
         self.transactions.make_mut().edit(id, |open| open.draft = draft);
     }

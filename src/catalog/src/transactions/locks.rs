@@ -80,7 +80,7 @@ pub(super) fn is_truncated(parts: &[PendingChange], table: TableId) -> bool {
 impl State {
     fn can_grant(&self, holder: TransactionId, target: LockTarget, mode: TableLockMode) -> bool {
         self.transactions.conflicts(Some(holder), target, mode).all(|lock| !lock.is_granted)
-            && (self.holder_of_commit() == Some(holder) || !self.is_changed_online(target))
+            && (self.change_held_by(holder).is_some() || !self.is_changed_online(target))
     }
 
     pub(super) fn request_locks(
@@ -145,13 +145,16 @@ impl State {
 
     /// Whether a schema change outside any transaction is under way on a table.
     pub fn is_changed_online(&self, target: LockTarget) -> bool {
-        let (LockTarget::Table(id), Some(pending)) = (target, &self.schema.pending) else { return false };
-        let is_named = |part: &SchemaChange| {
-            self.schema_in(pending.database).tables.get(part.object_name()).is_some_and(|it| it.id == id)
-        };
-        self.schema.pending_step().is_none()
-            && (pending.change.parts().iter().any(is_named)
-                || pending.staging.iter().flat_map(|batch| &batch.work).any(|work| work.table.id == id))
+        self.online_change_of(target).is_some()
+    }
+
+    pub fn online_change_of(&self, target: LockTarget) -> Option<&PendingChange> {
+        let LockTarget::Table(id) = target else { return None };
+        self.schema.pending.iter().filter(|pending| pending.step().is_none()).find(|pending| {
+            let tables = &self.schema_in(pending.database).tables;
+            pending.change.parts().iter().any(|part| tables.get(part.object_name()).is_some_and(|it| it.id == id))
+                || pending.staging.iter().flat_map(|batch| &batch.work).any(|work| work.table.id == id)
+        })
     }
 
     /// The locks for the changes `parts`, which lead from this state to `after`.
@@ -218,7 +221,7 @@ impl State {
         let is_locked = |target| self.transactions.blocks_writer(own, target) && !self.is_changed_online(target);
         match &entry.op {
             Op::SchemaPrepare { change, by, .. }
-                if self.schema.pending.is_none() && !self.blockers_of_change(own, *by, change).is_empty() =>
+                if self.schema.pending.is_empty() && !self.blockers_of_change(own, *by, change).is_empty() =>
             {
                 Err(busy_error())
             }

@@ -21,6 +21,7 @@ pub use validations::UnvalidatedChange;
 
 use crate::apply::{Change, Changes, conflict};
 use crate::global_commits::{GlobalTableWrite, PreparedTransaction};
+use crate::schema::PendingChange;
 use crate::shared::Shared;
 use crate::state::State;
 use model::table_lock::{LockTarget, TableLockMode};
@@ -231,8 +232,8 @@ impl State {
 
     fn roll_back_transaction(&mut self, id: TransactionId, to: u32, version: u64) -> Changes {
         let mut changes = vec![Change::Locks];
-        if let Some((change, _, _)) = self.schema.pending_step().filter(|(_, by, step)| *by == id && step.command >= to)
-        {
+        let is_undone = |it: &&PendingChange| it.step().is_some_and(|(by, step)| by == id && step.command >= to);
+        if let Some(change) = self.schema.pending.iter().find(is_undone).map(|pending| pending.id) {
             changes.extend(self.schema_abort(change, "its statement was rolled back", version)?);
         }
         changes.extend(self.cut_draft(id, to)?);

@@ -29,29 +29,30 @@ impl State {
         let mut state = self.with_pending_set_aside();
         state.schema_prepare(self.index + 1, by, change, 0, self.version + 1)?;
         let (pending, work) = (state.schema.clone(), state.pending_table_work().into_owned());
-        if let Some(change) = &pending.pending {
+        if let Some(change) = pending.pending.first() {
             state.schema_commit(change.id, self.version + 2)?;
         }
         Ok(ChangeStages { pending, committed: state.schema, work })
     }
 
-    fn held_change(&self) -> Option<(TransactionId, HeldChange)> {
-        let id = self.schema.pending.as_ref()?.id;
+    fn held_change(&self, id: SchemaChangeId) -> Option<(TransactionId, HeldChange)> {
+        self.schema.pending.find(id)?;
         self.transactions.all.iter().find_map(|open| Some((open.id, open.held_change.filter(|held| held.id == id)?)))
     }
 
-    /// The transaction of the statement that holds the commit of the pending change.
-    pub fn holder_of_commit(&self) -> Option<TransactionId> {
-        self.held_change().map(|(holder, _)| holder)
+    /// The transaction of the statement that holds the commit of a pending change.
+    pub fn holder_of_commit(&self, id: SchemaChangeId) -> Option<TransactionId> {
+        self.held_change(id).map(|(holder, _)| holder)
     }
 
-    /// Whether the pending change waits only for its statement to allow the commit.
-    pub fn is_held_change_built(&self) -> bool {
-        self.held_change().is_some_and(|(_, held)| held.is_built)
+    /// The pending change whose commit a statement holds.
+    pub fn change_held_by(&self, holder: TransactionId) -> Option<SchemaChangeId> {
+        Some(self.transactions.find(holder)?.held_change?.id).filter(|id| self.schema.pending.has(*id))
     }
 
-    pub(crate) fn is_commit_held(&self, id: SchemaChangeId) -> bool {
-        self.held_change().is_some_and(|(_, held)| held.id == id)
+    /// Whether a pending change waits only for its statement to allow the commit.
+    pub fn is_held_change_built(&self, id: SchemaChangeId) -> bool {
+        self.held_change(id).is_some_and(|(_, held)| held.is_built)
     }
 
     pub(super) fn set_held_change(&mut self, holder: TransactionId, change: Option<SchemaChangeId>) {
@@ -59,8 +60,8 @@ impl State {
         self.transactions.make_mut().edit(holder, |open| open.held_change = held);
     }
 
-    pub(crate) fn mark_held_change_built(&mut self) -> Changes {
-        let (holder, held) = self.held_change().ok_or_else(super::lost_error)?;
+    pub(crate) fn mark_held_change_built(&mut self, id: SchemaChangeId) -> Changes {
+        let (holder, held) = self.held_change(id).ok_or_else(super::lost_error)?;
         self.transactions
             .make_mut()
             .edit(holder, |open| open.held_change = Some(HeldChange { is_built: true, ..held }));
@@ -69,8 +70,7 @@ impl State {
 
     /// Without its statement, the commit would fail the transactions that use the tables.
     pub(super) fn abort_held_change(&mut self, id: TransactionId, version: u64) -> Vec<Change> {
-        let held = self.held_change().filter(|(holder, _)| *holder == id);
-        held.and_then(|(_, held)| self.schema_abort(held.id, "its statement has ended", version).ok())
-            .unwrap_or_default()
+        let held = self.change_held_by(id);
+        held.and_then(|change| self.schema_abort(change, "its statement has ended", version).ok()).unwrap_or_default()
     }
 }

@@ -1,13 +1,18 @@
-//! Lets a short schema change overtake a pending one that works on many rows.
+//! Lets a schema change overtake pending ones that work on many rows.
 //!
-//! A change overtakes if masters need not check or index a row for it, and if the pending change has the same result
-//! after it. It is prepared and committed by one log entry, and masters create its spaces afterwards.
+//! It must commute with each of them: whichever commits first leaves the other its tables and its result. If masters
+//! need not check or index a row for it, one log entry prepares and commits it, and they create its spaces afterwards.
+//! Otherwise it is pending beside the others.
 
-use super::{Action, StepRequest, TransactionOp, busy_error};
+use super::{Action, StepRequest, TransactionOp};
 use crate::apply::Changes;
+use crate::op::{FORMAT_19, FORMAT_WITH_DRAFTS};
 use crate::schema::UNTIL_CANCELLED;
-use crate::{ExistingRowsAction, Op, PendingTableWork, Shared, State};
-use model::{Code, Result, RoleId, SchemaChange, Table, TableId, TransactionId, temporary};
+use crate::{ExistingRowsAction, Op, PendingChange, PendingTableWork, SchemaChangeId, Shared, State};
+use model::{Code, Engine, Result, RoleId, SchemaChange, Table, TableId, TransactionId, temporary};
+
+/// Each new change is tried in both orders with every pending one, without a yield.
+const PENDING_MAX: usize = 8;
 
 /// A change that waits for its turn.
 #[derive(Clone, Copy)]
@@ -22,8 +27,13 @@ pub fn is_temporary_change(change: &SchemaChange) -> bool {
     names.all(|name| temporary::is_temporary(name) || temporary::is_temporary_schema(name))
 }
 
+/// The build of a vinyl index dumps all vinyl tables, which can crash Tarantool 2.6 while another one is scanned.
+fn uses_vinyl(work: &[PendingTableWork]) -> bool {
+    work.iter().any(|work| work.table.engine == Engine::Vinyl)
+}
+
 impl State {
-    /// Whether the pending change, if any, lets a change of the current database begin. Locks may still be in its way.
+    /// Whether the pending changes let a change of the current database begin. Locks may still be in its way.
     pub fn has_turn(&self, queued: QueuedChange<'_>) -> bool {
         let (index, version) = (self.index + 1, self.version + 1);
         let overtaken = || match queued {
@@ -37,10 +47,10 @@ impl State {
                 state.begin_step(id, request, state.plan_step(id, 0, request)?, version)
             }),
         };
-        self.schema.pending.is_none() || matches!(overtaken(), Ok(Some(_)))
+        self.schema.pending.is_empty() || matches!(overtaken(), Ok(Some(_)))
     }
 
-    /// Applies an operation, ahead of the pending change if it can overtake that.
+    /// Applies an operation, ahead of the pending changes if it can overtake them.
     ///
     /// Only the PostgreSQL port overtakes: other callers may expect the new spaces on replicas when their change returns.
     pub(crate) fn apply_in_turn(&mut self, op: &Op, apply: impl Fn(&mut State) -> Changes) -> Changes {
@@ -64,12 +74,12 @@ impl State {
         }
     }
 
-    /// The state in which a change is tried that may overtake the pending one.
+    /// The state in which a change is tried that may overtake the pending ones.
     pub(super) fn with_pending_set_aside(&self) -> State {
         let mut state = self.clone();
         if let Some(reserved) = self.pending_table_work().iter().map(|work| work.table.id).max() {
             let schema = state.schema.make_mut();
-            (schema.pending, schema.table_id_last) = (None, schema.table_id_last.max(reserved));
+            (schema.pending, schema.table_id_last) = (Default::default(), schema.table_id_last.max(reserved));
         }
         state
     }
@@ -80,17 +90,21 @@ impl State {
         drafter: Option<TransactionId>,
         begin: impl FnOnce(&mut State) -> Changes,
     ) -> Result<Option<(State, Vec<crate::Change>)>> {
-        let is_long = || self.pending_table_work().iter().any(|work| self.reads_rows(work));
-        let pending =
-            self.schema.pending.as_ref().filter(|_| self.format >= crate::op::FORMAT_WITH_DRAFTS && is_long());
-        let Some(pending) = pending else { return Ok(None) };
-        let mut after = self.with_pending_set_aside();
-        let mut changes = begin(&mut after)?;
-        let work = after.pending_table_work().into_owned();
-        if !work.iter().all(|work| self.can_follow_commit(work)) {
+        let earlier = &self.schema.pending;
+        if !self.can_be_overtaken(drafter) {
             return Ok(None);
         }
-        if let Some(id) = after.schema.pending.as_ref().map(|own| own.id) {
+        let mut after = self.with_pending_set_aside();
+        let mut changes = begin(&mut after)?;
+        let (own, work) = (after.schema.pending.first().map(|own| own.id), after.pending_table_work().into_owned());
+        if let Some(own) = own.filter(|_| !work.iter().all(|work| self.can_follow_commit(work))) {
+            after.schema.make_mut().resume(earlier);
+            let has_room = self.format >= FORMAT_19
+                && earlier.len() < PENDING_MAX
+                && !(uses_vinyl(&work) && uses_vinyl(&self.pending_table_work()));
+            return Ok((has_room && self.commutes_with_pending(&after, own)).then_some((after, changes)));
+        }
+        if let Some(id) = own {
             changes.extend(after.schema_commit(id, self.version + 1)?);
             after.record_schema_commit(self.index);
             // A master does not serve a table that awaits a truncation, and creates its space first.
@@ -98,8 +112,22 @@ impl State {
             let new: Vec<_> = new.filter(|table| after.table_by_id(*table).is_some()).collect();
             after.schema.make_mut().truncated.extend(new.into_iter().map(|table| (table, id)));
         }
-        after.schema.make_mut().resume(pending.clone());
-        Ok(self.commutes_with_pending(&after, drafter).then_some((after, changes)))
+        after.schema.make_mut().resume(earlier);
+        let first = after.clone().with_draft_committed(drafter);
+        Ok(earlier.iter().all(|pending| self.is_unaffected(pending.id, &first)).then_some((after, changes)))
+    }
+
+    fn can_be_overtaken(&self, drafter: Option<TransactionId>) -> bool {
+        let pending = &self.schema.pending;
+        let is_long = |change: &PendingChange| self.table_work(change.id).iter().any(|work| self.reads_rows(work));
+        // A transaction's steps build on each other.
+        let has_own_step = pending.iter().filter_map(PendingChange::step).any(|(id, _)| Some(id) == drafter);
+        // Only the commit of a batch would notice that an object is gone which the change needs. A single change that
+        // reads rows needs nothing but its table.
+        self.format >= FORMAT_WITH_DRAFTS
+            && !(has_own_step && self.format >= FORMAT_19)
+            && pending.iter().any(is_long)
+            && pending.iter().all(|change| change.staging.is_some() || is_long(change))
     }
 
     fn space(&self, id: TableId) -> Option<&Table> {
@@ -118,27 +146,45 @@ impl State {
         !work.table.is_global() && !self.reads_rows(work) && self.space(work.table.id).is_none_or(is_extended)
     }
 
-    /// Whether the change that has led to `after` leaves the pending change its tables and its result.
-    fn commutes_with_pending(&self, after: &State, drafter: Option<TransactionId>) -> bool {
-        let mut first = after.clone();
-        drafter.into_iter().for_each(|id| _ = first.install_draft(id, self.version + 1));
-        first.reconcile_transactions(true, self.version + 1);
-        let is_kept = |id| {
-            (self.table_by_id(id), self.schema.truncated.get(&id))
-                == (first.table_by_id(id), first.schema.truncated.get(&id))
+    /// Whether the change `new`, which is pending in `after`, can be committed before or after each of the others.
+    fn commutes_with_pending(&self, after: &State, new: SchemaChangeId) -> bool {
+        let ended_first = |id| {
+            let drafter = after.schema.pending.find(id)?.step().map(|(drafter, _)| drafter);
+            Some(after.with_committed(id, self.version + 2)?.with_draft_committed(drafter))
         };
-        self.pending_table_work().iter().flat_map(|work| work.replaces.into_iter().chain([work.table.id])).all(is_kept)
-            && first.result_of_pending().is_ok_and(|result| self.result_of_pending() == Ok(result))
+        let Some(new_first) = ended_first(new) else { return false };
+        self.schema.pending.iter().all(|old| {
+            [after, &new_first].iter().all(|state| self.is_unaffected(old.id, state))
+                && ended_first(old.id).is_some_and(|old_first| after.is_unaffected(new, &old_first))
+        })
     }
 
-    /// The tables that the commit of the pending change would define.
-    fn result_of_pending(&self) -> Result<Vec<Shared<Table>>> {
-        let (mut after, version) = (self.clone(), self.version + 2);
-        let id = self.schema.pending.as_ref().ok_or_else(busy_error)?.id;
-        after.schema_commit(id, version)?;
-        let is_committed = after.schema.finished.get(&id) == Some(&None);
-        is_committed
-            .then(|| after.all_tables().filter(|it| it.version == version).cloned().collect())
-            .ok_or_else(busy_error)
+    fn with_committed(&self, id: SchemaChangeId, version: u64) -> Option<State> {
+        let mut after = self.clone();
+        after.schema_commit(id, version).ok()?;
+        (after.schema.finished.get(&id) == Some(&None)).then_some(after)
+    }
+
+    fn with_draft_committed(mut self, drafter: Option<TransactionId>) -> State {
+        let version = self.version + 2;
+        drafter.into_iter().for_each(|id| _ = self.install_draft(id, version));
+        self.reconcile_transactions(true, version);
+        self
+    }
+
+    /// Whether a pending change has the same tables and the same result in another state.
+    fn is_unaffected(&self, id: SchemaChangeId, other: &State) -> bool {
+        let is_kept = |table| {
+            (self.table_by_id(table), self.schema.truncated.get(&table))
+                == (other.table_by_id(table), other.schema.truncated.get(&table))
+        };
+        self.table_work(id).iter().flat_map(PendingTableWork::tables).all(is_kept)
+            && other.result_of(id).is_some_and(|result| self.result_of(id) == Some(result))
+    }
+
+    /// The tables that the commit of a pending change would define.
+    fn result_of(&self, id: SchemaChangeId) -> Option<Vec<Shared<Table>>> {
+        let version = self.version + 3;
+        Some(self.with_committed(id, version)?.all_tables().filter(|it| it.version == version).cloned().collect())
     }
 }

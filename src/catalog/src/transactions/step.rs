@@ -34,7 +34,7 @@ pub enum DraftChange {
 
 impl DraftChange {
     /// The operation that makes the same change outside a transaction.
-    pub(super) fn as_op(&self, by: RoleId) -> Op {
+    pub(crate) fn as_op(&self, by: RoleId) -> Op {
         match self.clone() {
             Self::Schema(change) => Op::SchemaPrepare { change: *change, timeout_ms: 0, by },
             Self::Access(change) => Op::ChangeAccess { change: *change, by },
@@ -260,7 +260,7 @@ impl State {
         request: &StepRequest,
         version: u64,
     ) -> Changes {
-        if self.schema.pending.is_some() {
+        if !self.schema.pending.is_empty() {
             return Err(busy_error());
         }
         let planned = self.plan_step(id, command, request)?;
@@ -292,7 +292,7 @@ impl State {
         let schema = self.schema.make_mut();
         let id = schema.next_change_id(index);
         schema.pending =
-            Some(PendingChange { id, change, table: 0, index, timeout_ms, staging, database: request.database });
+            PendingChange { id, change, table: 0, index, timeout_ms, staging, database: request.database }.into();
         let mut changes = vec![Change::Draft];
         if self.schema_change_blocks_moves() {
             changes.extend(self.abort_moves(|_| true, version));

@@ -1,11 +1,12 @@
-//! Compares interleaved drafts with their changes made one by one, in the order of their commits.
+//! Compares interleaved drafts and pending changes with their changes made one by one, in the order of their commits.
 
 use super::{Action, DraftChange, StepRequest, TransactionOp};
+use crate::schema::UNTIL_CANCELLED;
 use crate::schema::batch::tests::{apply, make, visible_schema};
 use crate::tests::{bootstrap, schema_change, table};
 use crate::{InstanceState, Op, State};
 use model::access::ADMIN;
-use model::{Alteration, Code, Format, Result, SchemaChange, TransactionId};
+use model::{Alteration, Code, Format, Index, Result, SchemaChange, TransactionId};
 use proptest::prelude::*;
 
 const COMMIT: Action = Action::Commit { writes: Vec::new(), prepared: None };
@@ -38,7 +39,7 @@ fn act(state: &mut State, number: u64, command: u32, action: Action) -> Result<u
     apply(state, Op::Transaction(TransactionOp { id: id(number), begins, command, action }))
 }
 
-fn stage(state: &mut State, number: u64, command: u32, change: SchemaChange) -> Result<()> {
+fn begin_step(state: &mut State, number: u64, command: u32, change: SchemaChange) -> Result<u64> {
     let request = StepRequest {
         change: DraftChange::Schema(Box::new(change)),
         by: ADMIN,
@@ -48,8 +49,12 @@ fn stage(state: &mut State, number: u64, command: u32, change: SchemaChange) -> 
     for (target, mode) in state.plan_step(id(number), command, &request)?.missing_locks {
         act(state, number, command, Action::Lock { target, mode, may_grant: true })?;
     }
-    act(state, number, command, Action::Stage(Box::new(request)))?;
-    if let Some((id, ..)) = state.schema.pending_step() {
+    act(state, number, command, Action::Stage(Box::new(request)))
+}
+
+fn stage(state: &mut State, number: u64, command: u32, change: SchemaChange) -> Result<()> {
+    begin_step(state, number, command, change)?;
+    if let Some(id) = state.schema.pending.first().map(|pending| pending.id) {
         apply(state, Op::SchemaCommit { id }).unwrap();
     }
     Ok(())
@@ -117,4 +122,75 @@ fn a_transaction_cannot_commit_once_its_coordinator_has_been_offline() {
     set_instance(&mut state, InstanceState::Offline);
     assert_eq!((state.spaces().len(), state.transactions.locks.len()), (2, 0));
     assert_eq!(act(&mut state, 0, 2, COMMIT), Err(super::lost_error()));
+}
+
+fn prepare(state: &mut State, change: SchemaChange) -> Result<u64> {
+    apply(state, Op::SchemaPrepare { change, timeout_ms: UNTIL_CANCELLED, by: ADMIN })
+}
+
+fn add_index(table: &str, name: &str) -> SchemaChange {
+    let SchemaChange::CreateIndex { table, index } = schema_change(table.into(), 3, 0) else { unreachable!() };
+    SchemaChange::CreateIndex { table, index: Index { name: name.into(), columns: vec![1], unique: false, ..index } }
+}
+
+#[test]
+fn changes_of_different_tables_are_pending_together_from_format_19_on() {
+    for (format, expected) in [(18, 1), (19, 8)] {
+        let mut state = State { format: Format(format), ..cluster() };
+        (2..12).for_each(|n| make(&mut state, create(&format!("t{n}"))).unwrap());
+        (0..24).for_each(|n| _ = prepare(&mut state, add_index(&format!("t{}", n / 2), &format!("i{n}"))));
+        let tables: Vec<_> = state.schema.pending.iter().map(|it| it.change.object_name().to_owned()).collect();
+        assert_eq!(tables, Vec::from_iter((0..expected).map(|n| format!("t{n}"))));
+        // Their outcomes are remembered although many later changes have ended first.
+        (0..80).for_each(|n| _ = prepare(&mut state, create(&format!("later{n}"))).unwrap());
+        let ids: Vec<_> = state.schema.pending.iter().map(|it| it.id).collect();
+        ids.iter().for_each(|id| _ = apply(&mut state, Op::SchemaCommit { id: *id }).unwrap());
+        assert!(ids.iter().all(|id| state.schema.finished.get(id) == Some(&None)));
+    }
+}
+
+proptest! {
+    #[test]
+    fn pending_changes_can_end_in_any_order(events in proptest::collection::vec(any::<[u8; 4]>(), 60)) {
+        let mut state = cluster();
+        (2..4).for_each(|n| make(&mut state, create(&format!("t{n}"))).unwrap());
+        let (mut serial, mut open) = (state.clone(), Vec::new());
+        for (number, [what, a, b, c]) in (1..).zip(events) {
+            let table = format!("t{}", a % 5);
+            let change = match a {
+                0..80 => add_index(&table, &format!("i{number}")),
+                _ => schema_change(table, if a > 160 { 15 } else { b }, c),
+            };
+            let begun = match what % 5 {
+                _ if names_dropped_column(&state, &change) => None,
+                0 => prepare(&mut state, change.clone()).ok(),
+                1 => prepare(&mut state, SchemaChange::Batch { changes: vec![change.clone()], based_on: vec![] }).ok(),
+                2 | 3 => begin_step(&mut state, number, 1, change.clone()).ok(),
+                _ => None,
+            };
+            match begun {
+                Some(_) => open.push((number, state.schema.prepared.get(&state.index).copied(), change)),
+                None => _ = act(&mut state, number, 2, Action::Release),
+            }
+            if let Some(id) = state.schema.pending.get(usize::from(c % 3)).filter(|_| begun.is_none()).map(|it| it.id) {
+                let (work, spaces_version) = (state.table_work(id).into_owned(), state.spaces_version());
+                apply(&mut state, Op::SchemaCommit { id }).unwrap();
+                prop_assert_eq!(&state.schema.finished[&id], &None);
+                prop_assert!(state.spaces_version() > spaces_version);
+                prop_assert!(work.last().is_none_or(|built| state.spaces().contains_key(&built.table.id)));
+            }
+            let pending = state.schema.pending.clone();
+            for (number, _, change) in open.extract_if(.., |(_, id, _)| id.is_none_or(|id| !pending.has(id))) {
+                if state.transactions.find(id(number)).is_some() {
+                    act(&mut state, number, 2, COMMIT).unwrap();
+                }
+                make(&mut serial, change).unwrap();
+            }
+        }
+        prop_assert_eq!(&State::from_bytes(&state.to_bytes().unwrap(), Format::NEWEST).unwrap(), &state);
+        for id in open.into_iter().filter_map(|(_, id, _)| id) {
+            apply(&mut state, Op::SchemaAbort { id, reason: "cancelled".into() }).unwrap();
+        }
+        prop_assert_eq!(visible_schema(&state, |_| true), visible_schema(&serial, |_| true));
+    }
 }

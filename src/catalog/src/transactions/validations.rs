@@ -29,7 +29,7 @@ pub struct UnvalidatedChange {
 
 impl UnvalidatedChange {
     pub fn is_pending(&self, state: &State) -> bool {
-        state.schema.pending.as_ref().is_some_and(|pending| pending.id == self.id)
+        state.schema.pending.has(self.id)
     }
 
     /// Whether its coordinator is offline or has restarted.

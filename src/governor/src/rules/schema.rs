@@ -1,4 +1,4 @@
-//! Drives the pending schema change: all masters apply it, the online replicas receive it, and then it is committed. It
+//! Drives each pending schema change: all masters apply it, the online replicas receive it, and then it is committed. It
 //! is aborted if a master reports a failure or it times out.
 
 use super::propose;
@@ -9,8 +9,11 @@ use model::{InstanceName, ReplicasetName};
 use std::collections::BTreeSet;
 
 pub(super) fn pending_change_steps(view: &View<'_>) -> Vec<Step> {
-    let Some(pending) = &view.state.schema.pending else { return vec![] };
-    let id = pending.id;
+    view.state.schema.pending.iter().flat_map(|pending| steps_of(view, pending)).collect()
+}
+
+fn steps_of(view: &View<'_>, pending: &PendingChange) -> Vec<Step> {
+    let (id, pending_ms) = (pending.id, view.pending_ms.get(&pending.id).copied().unwrap_or(0));
     if let Some(reason) = failure(view, pending) {
         return vec![propose(view, Op::SchemaAbort { id, reason }, StatePart::Schema)];
     }
@@ -18,7 +21,7 @@ pub(super) fn pending_change_steps(view: &View<'_>) -> Vec<Step> {
     let have_masters = have_masters(view);
     let is_stalled = pending.timeout_ms == UNTIL_CANCELLED && !have_masters;
     let timeout_ms = if is_stalled { view.state.schema_timeout_ms(0) } else { pending.timeout_ms };
-    if let Some(waits_for) = unready.first().filter(|_| view.pending_ms >= timeout_ms) {
+    if let Some(waits_for) = unready.first().filter(|_| pending_ms >= timeout_ms) {
         let reason = format!("it was not done after {timeout_ms} ms: {waits_for}");
         return vec![propose(view, Op::SchemaAbort { id, reason }, StatePart::Schema)];
     }
@@ -32,7 +35,7 @@ pub(super) fn pending_change_steps(view: &View<'_>) -> Vec<Step> {
     if have_masters && !replicas.is_empty() {
         return vec![Step::ApplySchema { id, instances: replicas }];
     }
-    if unready.is_empty() && !view.state.is_held_change_built() {
+    if unready.is_empty() && !view.state.is_held_change_built(id) {
         return vec![propose(view, Op::SchemaCommit { id }, StatePart::Schema)];
     }
     vec![]
@@ -42,9 +45,9 @@ fn have_masters(view: &View<'_>) -> bool {
     view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some() || is_exempt(view, name))
 }
 
-/// Whether time does not count against the pending change: it has no timeout of its own, and lacks no master.
-pub(crate) fn is_untimed(view: &View<'_>) -> bool {
-    view.state.schema.pending.as_ref().is_some_and(|it| it.timeout_ms == UNTIL_CANCELLED) && have_masters(view)
+/// Whether time does not count against a pending change: it has no timeout of its own, and lacks no master.
+pub(crate) fn is_untimed(view: &View<'_>, pending: &PendingChange) -> bool {
+    pending.timeout_ms == UNTIL_CANCELLED && have_masters(view)
 }
 
 /// Whether a change need not wait for a masterless replicaset of spares or witnesses. It has no rows to check, and
@@ -57,11 +60,10 @@ fn is_exempt(view: &View<'_>, replicaset: &ReplicasetName) -> bool {
 
 /// The error of the first instance, by name, on which the change failed.
 fn failure(view: &View<'_>, pending: &PendingChange) -> Option<String> {
-    let instances = view.state.topology.instances.values();
-    let mut reports = instances
-        .filter_map(|i| view.current_incarnation_report(i).and_then(|o| o.schema.as_ref()).map(|report| (i, report)));
-    let (instance, report) = reports.find(|(_, report)| report.id == pending.id && report.error.is_some())?;
-    Some(format!("instance \"{}\": {}", instance.name, report.error.as_deref().unwrap_or_default()))
+    view.state.topology.instances.values().find_map(|instance| {
+        let error = view.current_incarnation_report(instance)?.schema.get(&pending.id)?.as_ref()?;
+        Some(format!("instance \"{}\": {error}", instance.name))
+    })
 }
 
 /// Describes everything that the change waits for, masters first.
@@ -79,9 +81,8 @@ fn wait_reasons(view: &View<'_>, pending: &PendingChange) -> Vec<String> {
 
 /// The instances among `which` that have not reported the change done.
 fn behind(view: &View<'_>, pending: &PendingChange, which: impl Fn(&Instance) -> bool) -> BTreeSet<InstanceName> {
-    let done = |i: &Instance| {
-        view.current_incarnation_report(i).and_then(|o| o.schema.as_ref()).is_some_and(|report| report.id == pending.id)
-    };
+    let done =
+        |i: &Instance| view.current_incarnation_report(i).is_some_and(|report| report.schema.contains_key(&pending.id));
     let instances = view.state.topology.instances.values();
     instances.filter(|i| which(i) && !done(i)).map(|i| i.name.clone()).collect()
 }

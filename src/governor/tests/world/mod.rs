@@ -4,9 +4,7 @@
 use catalog::{Entry, InstanceState, JoiningInstance, Op, Outcome, State, TierSpec};
 use governor::placement_plan::PlacementPlan;
 use governor::survey::{SizeReport, SizeSurvey, SurveyReason};
-use governor::{
-    Action, CaughtUpReplicas, FenceReport, InstanceReport, RaftMembership, SchemaReport, Step, Upstream, View,
-};
+use governor::{Action, CaughtUpReplicas, FenceReport, InstanceReport, RaftMembership, Step, Upstream, View};
 use model::{
     Column, ColumnType, Distribution, Durability, Engine, Format, InstanceName, SchemaChange, Table, TableState, Value,
 };
@@ -256,7 +254,7 @@ impl World {
             state: &self.state,
             raft: self.raft.clone(),
             instances: self.observed.clone(),
-            pending_ms: self.pending_ms,
+            pending_ms: self.state.schema.pending.iter().map(|pending| (pending.id, self.pending_ms)).collect(),
             moves_ms: self.moves_ms.clone(),
             busy: BTreeSet::new(),
             survey: Arc::clone(&self.survey),
@@ -372,7 +370,7 @@ impl World {
                         continue;
                     }
                     let error = self.refusals.get(&instance).cloned();
-                    self.report(&instance, |o| o.schema = Some(SchemaReport { id, error }));
+                    self.report(&instance, |o| _ = o.schema.insert(id, error));
                 }
             }
         }

@@ -80,12 +80,13 @@ fn sync_users(node: &Node) -> Result<()> {
     if wanted().is_none_or(|wanted| Some(wanted) == WRITTEN.get()) {
         return Ok(());
     }
-    node.schema_work.run(Deadline::NEVER, || {
+    let write = || {
         let Some(wanted) = wanted() else { return Ok(()) };
         LUA.call_msgpack("set_users", &users_and_functions(&node.state()))?;
         WRITTEN.set(Some(wanted));
         Ok(())
-    })?;
+    };
+    crate::schema::claims::beside_builds(node, || true, write)?;
     node.storage_changed.notify_all();
     Ok(())
 }

@@ -38,6 +38,7 @@ pub fn apply_configured(node: &Node) -> Result<()> {
             verifier: Some(made),
             valid_until_us: None,
             can_create_databases: None,
+            is_superuser: None,
         };
         change::propose_and_wait(change, ADMIN, Deadline::after_ms(TIMEOUT_MS))?;
         log::info!("users: the password of admin was set from this instance's configuration");

@@ -33,7 +33,7 @@ pub(super) fn cancel(node: &'static Node, deadline: Deadline) -> Result<RestoreR
 /// Drops the table of a restore, and returns its last name. Meanwhile, another table may get that name.
 fn drop_table(node: &'static Node, restore: u64, deadline: Deadline) -> Result<String> {
     loop {
-        node.wait_for(deadline, "another schema change to end", |state| state.schema.pending.is_none().then_some(()))?;
+        node.wait_for(deadline, "another schema change to end", |state| state.schema.pending.is_empty().then_some(()))?;
         let state = node.state();
         let table = state.restores.require_in_progress(restore).ok().and_then(|it| state.table_by_id(it.table?));
         let table = table.ok_or_else(no_restore_error)?;

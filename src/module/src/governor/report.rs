@@ -46,7 +46,10 @@ pub struct Report {
     pub diverged: bool,
     /// The members that this instance follows, by address, and the master term that this is for.
     pub follows: Option<(u64, BTreeSet<String>)>,
+    /// The first entry of its `SchemaReport`, and since format 19 the others.
     pub schema: Option<(SchemaChangeId, Option<String>)>,
+    #[serde(default, skip_serializing_if = "SchemaReport::is_empty")]
+    pub schema_rest: SchemaReport,
     /// The master term for which this instance stopped replicating (was fenced), and its vector clock.
     pub fenced: Option<(u64, MemberPosition)>,
     pub stuck: BTreeSet<InstanceName>,
@@ -63,7 +66,7 @@ impl From<Report> for InstanceReport {
             ready: report.ready,
             diverged: report.diverged,
             follows: report.follows.map(|(term, peers)| Upstream { term, peers }),
-            schema: report.schema.map(|(id, error)| SchemaReport { id, error }),
+            schema: report.schema.into_iter().chain(report.schema_rest).collect(),
             fenced: report.fenced.map(|(term, kept)| FenceReport { term, kept }),
             stuck: report.stuck,
             caught_up: report.in_step.map(|(term, members)| CaughtUpReplicas { term, members }),
@@ -169,13 +172,15 @@ pub fn report(node: &Node) -> Result<Report> {
     }
     let ready = facts.incarnation.get() > 0 && is_in_place && !diverged;
     facts.was_ready.set(facts.was_ready.get() || ready);
+    let mut schema = facts.schema.borrow().clone();
     Ok(Report {
         incarnation: facts.incarnation.get(),
         seen: record.map_or(0, |record| topology.assignment_version(record)),
         ready,
         diverged,
         follows: facts.follows.borrow().clone(),
-        schema: facts.schema.borrow().clone(),
+        schema: schema.pop_first(),
+        schema_rest: schema,
         fenced: facts.fenced.borrow().clone(),
         stuck: if is_master {
             acks::stuck_members(state.settings.integer_as_usize(Setting::OfflineAfterMs) as u64)

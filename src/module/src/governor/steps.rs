@@ -83,7 +83,7 @@ fn invoke_all(
     crate::host::concurrently::run("pico_ask", fibers_max, tasks)?.into_iter().collect()
 }
 
-/// `picodata.peer.apply_schema(id[, version])`: a master applies the pending change, and a replica waits for it to
+/// `picodata.peer.apply_schema(id[, version])`: a master applies a pending change, and a replica waits for it to
 /// arrive. `version` is the catalog version at which the leader decided which of the two this instance is.
 pub fn serve_apply_schema(call: &mut Call<'_>) -> Result<()> {
     let node = super::node()?;
@@ -93,10 +93,7 @@ pub fn serve_apply_schema(call: &mut Call<'_>) -> Result<()> {
     let planned_at = if count > 1 { Some(reader.uint()?) } else { None };
     let deadline = Deadline::after_ms(STEP_TIMEOUT_MS);
     let pending = node.wait_for(deadline, "the schema change", |state| {
-        let is_past = state.schema.pending.as_ref().is_none_or(|pending| pending.id > id)
-            && state.schema.finished.contains_key(&id);
-        let pending = state.schema.pending.clone().filter(|pending| pending.id == id);
-        if is_past { Some(None) } else { pending.map(Some) }
+        if state.schema.is_finished(id) { Some(None) } else { state.schema.pending.find(id).cloned().map(Some) }
     })?;
     let Some(pending) = pending else { return Ok(()) };
     failpoint::trigger("schema.asked");
@@ -110,7 +107,8 @@ pub fn serve_apply_schema(call: &mut Call<'_>) -> Result<()> {
         Err(error) => Some(model::abort_reason::from_error(&error)),
     };
     failpoint::trigger("schema.built");
-    *node.status.schema.borrow_mut() = Some((id, outcome));
+    node.status.schema.borrow_mut().insert(id, outcome);
+    node.status.schema.borrow_mut().retain(|id, _| node.state().schema.pending.has(*id));
     node.status.changed.notify_all();
     Ok(())
 }

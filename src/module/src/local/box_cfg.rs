@@ -3,14 +3,16 @@
 use super::notes::{self, SpaceSpec};
 use crate::host::lua::internal;
 use crate::host::lua::script::Script;
-use crate::host::{cpu_yield, endpoint, logger};
+use crate::host::{Deadline, FiberMutex, cpu_yield, endpoint, logger};
 use crate::net::{self, follower};
 use boot::config::WalMode;
 use boot::{Address, Config};
 use model::msgpack::*;
 use model::{Code, Error, Result};
+use std::cell::Cell;
 use std::fs::OpenOptions;
 use std::path::Path;
+use std::rc::Rc;
 
 /// A larger readahead than Tarantool's default, so that batches arrive in one piece.
 const READAHEAD_BYTES: u64 = 1 << 20;
@@ -155,13 +157,19 @@ pub fn tuple_bytes_max(engine: model::Engine) -> Result<usize> {
 
 /// Runs `work` while Tarantool begins no automatic checkpoint. Yields.
 pub fn without_checkpoints(work: impl FnOnce() -> Result<()>) -> Result<()> {
-    let switch = |function: &str| internal::CHECKPOINTS.call_msgpack(function, &[0x90]).map(drop);
-    let result = crate::host::guard::catch_panic(|| {
-        switch("suspend")?;
-        work()
-    });
-    switch("resume")?;
-    result
+    tx_local! {
+        static CALLS: Cell<usize> = const { Cell::new(0) };
+        /// `box.cfg` may yield.
+        static SWITCHING: Result<Rc<FiberMutex>> = FiberMutex::new("the options of checkpoints");
+    }
+    let switch = || {
+        let function = || if CALLS.get() > 0 { "suspend" } else { "resume" };
+        SWITCHING.with(Clone::clone)?.run(Deadline::NEVER, || internal::CHECKPOINTS.call_msgpack(function(), &[0x90]))
+    };
+    CALLS.set(CALLS.get() + 1);
+    let result = switch().and_then(|_| crate::host::guard::catch_panic(work));
+    CALLS.set(CALLS.get() - 1);
+    switch().and(result)
 }
 
 pub fn set_memtx_quota(bytes: u64) -> Result<()> {

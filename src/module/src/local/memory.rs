@@ -34,6 +34,8 @@ tx_local! {
     static RESERVATIONS: RefCell<HashMap<TransactionId, Demand>> = RefCell::default();
     /// The size that all indexes will have after the running build; 0 without one.
     static INDEX_BYTES_PLANNED: Cell<i64> = const { Cell::new(0) };
+    /// The sum of all reservations for indexes.
+    static INDEX_BYTES_RESERVED: Cell<i64> = const { Cell::new(0) };
     /// The last refused write, and the time of the refusal.
     static REFUSED: RefCell<Option<(Demand, f64)>> = const { RefCell::new(None) };
 }
@@ -183,21 +185,27 @@ pub fn release(id: TransactionId) {
     RESERVATIONS.with_borrow_mut(|all| all.remove(&id));
 }
 
-/// Keeps other writes from taking the memory of indexes that are being built, until dropped. There is one at a time.
-pub struct IndexReservation(());
+/// Keeps other writes from taking the memory of indexes that are being built, until dropped.
+pub struct IndexReservation {
+    index_bytes: i64,
+}
 
 impl IndexReservation {
     /// Errors: `Storage` when the indexes do not fit.
     pub fn new(index_bytes: i64) -> Result<Self> {
         charge(&Demand { index_bytes, ..Demand::default() }, Priority::Growth)?;
-        INDEX_BYTES_PLANNED.set(stats()?.indexes + index_bytes);
-        Ok(Self(()))
+        INDEX_BYTES_PLANNED.set(stats()?.indexes.max(INDEX_BYTES_PLANNED.get()) + index_bytes);
+        INDEX_BYTES_RESERVED.set(INDEX_BYTES_RESERVED.get() + index_bytes);
+        Ok(Self { index_bytes })
     }
 }
 
 impl Drop for IndexReservation {
     fn drop(&mut self) {
-        INDEX_BYTES_PLANNED.set(0);
+        let of_others = INDEX_BYTES_RESERVED.get() - self.index_bytes;
+        let planned_max = if of_others > 0 { stats().map_or(i64::MAX, |now| now.indexes + of_others) } else { 0 };
+        INDEX_BYTES_RESERVED.set(of_others);
+        INDEX_BYTES_PLANNED.set(INDEX_BYTES_PLANNED.get().min(planned_max));
     }
 }
 

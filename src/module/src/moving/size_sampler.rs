@@ -207,7 +207,7 @@ impl SizeSampler {
     /// Whether a vinyl dump is running, or an index build may start one. Tarantool 2.6 can crash when a dump ends
     /// during a read from disk.
     fn may_dump(&self) -> Result<bool> {
-        Ok(self.node.state().schema.pending.is_some()
+        Ok(!self.node.state().schema.pending.is_empty()
             || decode(&internal::MEMORY.call_msgpack("is_dumping", &[0x90])?)?)
     }
 

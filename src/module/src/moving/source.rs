@@ -251,7 +251,7 @@ fn delete_copy(node: &'static Node, outgoing: &OutgoingMove, me: &Tenure) {
     snapshots::await_readers_of(record.buckets, Deadline::after_ms(timeout_ms), || {
         let state = node.state();
         let is_relocating = state.placement.relocation.as_ref().is_some_and(|it| it.involves(&record.tier));
-        let passes_over = state.format >= catalog::op::FORMAT_WITH_DRAFTS && state.schema.pending_step().is_none();
+        let passes_over = state.format >= catalog::op::FORMAT_WITH_DRAFTS && !state.schema.pending.has_step();
         is_relocating || !passes_over && state.schema_change_blocks_moves()
     });
     let work = || -> Result<()> {

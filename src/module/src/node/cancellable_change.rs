@@ -2,7 +2,7 @@
 
 use super::propose::with_cas_guard;
 use super::schema_change::{await_outcome, check, propose_prepare};
-use super::turn::Turn;
+use super::turn::{Turn, check_columns};
 use crate::host::Deadline;
 use crate::node::{self, Node};
 use catalog::schema::UNTIL_CANCELLED;
@@ -66,12 +66,14 @@ impl CancellableChange {
         escort: Option<&dyn ChangeEscort>,
         deadline: Deadline,
     ) -> Result<()> {
-        let turn = Turn::new(node::propose::current_database(), QueuedChange::Online { by, change });
+        let compiled_for = node.state().in_database(node::propose::current_database());
+        let turn = Turn::new(compiled_for.database(), QueuedChange::Online { by, change });
         let (index, id) = loop {
             if escort.is_some() && !turn.has_come(&node.state()) {
                 return Err(catalog::transactions::busy_error());
             }
             self.wait_for(node, deadline, "another schema change to end", |state| turn.has_come(state))?;
+            check_columns(change, &compiled_for, &node.state())?;
             // Nothing would abort a change whose proposal has timed out.
             let until = deadline.max(Deadline::after_ms(UNDO_MS));
             match propose_prepare(
@@ -85,7 +87,7 @@ impl CancellableChange {
                 prepared => break prepared?,
             }
         };
-        let is_over = |state: &State| state.schema.pending.as_ref().is_none_or(|pending| pending.id != id);
+        let is_over = |state: &State| !state.schema.pending.has(id);
         let escorted = escort.map_or(Ok(()), |it| it.escort(id, &|| self.check_not_cancelled()));
         let Err(cause) = escorted.and_then(|()| self.wait_for(node, deadline, "the schema change", is_over)) else {
             return await_outcome(node, index, id, change.is_batch(), deadline);

@@ -29,7 +29,7 @@ pub struct LocalStatus {
     /// Whether this incarnation has ever reported being ready.
     pub was_ready: Cell<bool>,
     pub follows: RefCell<Option<(u64, BTreeSet<String>)>>,
-    pub schema: RefCell<Option<(SchemaChangeId, Option<String>)>>,
+    pub schema: RefCell<governor::SchemaReport>,
     /// The master term in which this instance last reconciled Tarantool's schema with the catalog, and the last schema
     /// change that was finished then.
     pub reconciled: Cell<(u64, SchemaChangeId)>,
@@ -53,7 +53,7 @@ impl LocalStatus {
             seen_version: Cell::new(0),
             was_ready: Cell::new(false),
             follows: RefCell::new(Some((0, BTreeSet::new()))),
-            schema: RefCell::new(None),
+            schema: RefCell::default(),
             reconciled: Cell::new((0, 0)),
             inspection: RefCell::new(None),
             fenced: RefCell::new(None),

@@ -62,9 +62,9 @@ pub struct Node {
     pub status: LocalStatus,
     /// Signalled when this instance may have become a master or a replica.
     pub mastership: WorkSignal,
-    /// Serializes changes to Tarantool's schema.
+    /// Held during changes to Tarantool's schema. Those of different spaces share it: see `schema::claims`.
     pub schema_work: Rc<FiberMutex>,
-    /// Held by a pass of the reconciler, which may run beside a build that holds `schema_work`.
+    /// Serializes the work that shares `schema_work` without a claim, such as a pass of the reconciler.
     pub reconciliation: Rc<FiberMutex>,
     /// Fires when this instance became writable or read-only, or its spaces changed.
     pub storage_changed: Rc<Event>,

@@ -1,7 +1,7 @@
 //! Runs a schema change for its caller: proposes it, waits for the governor to carry it out, and returns once every
 //! online instance has applied it.
 
-use super::turn::Turn;
+use super::turn::{Turn, check_columns, relations_compiled_into};
 use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, failpoint};
 use crate::net::CallError;
@@ -122,7 +122,7 @@ pub fn await_catalog(node: &'static Node, deadline: Deadline) -> Result<()> {
 
 /// Like `await_spaces`, but only like `await_catalog` while the masters may be busy with another change.
 pub fn await_definitions(node: &'static Node, deadline: Deadline) -> Result<()> {
-    if node.state().schema.pending.is_some() { await_catalog(node, deadline) } else { await_spaces(node, deadline) }
+    if !node.state().schema.pending.is_empty() { await_catalog(node, deadline) } else { await_spaces(node, deadline) }
 }
 
 /// Rejects global tables on vinyl: their rows are written in one transaction with the Raft log, and a Tarantool
@@ -139,18 +139,23 @@ fn check_engine(change: &SchemaChange) -> Result<()> {
 
 /// Proposes the change, waiting for any other to finish first. Returns its log index and its id.
 fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<(u64, SchemaChangeId)> {
+    let compiled_for = node.state().in_database(propose::current_database());
+    let turn = Turn::new(compiled_for.database(), QueuedChange::Online { by, change: &change });
+    // The other change's own timeout limits the wait.
+    let await_turn = || {
+        node.wait_for(deadline, "another schema change to end", |state| {
+            (state.schema.pending.is_empty() || is_temporary_change(&change) && turn.has_come(state)).then_some(())
+        })?;
+        check_columns(&change, &compiled_for, &node.state())
+    };
+    // A pending change could be committed just ahead of the proposal, and take such columns away.
+    if relations_compiled_into(&change).next().is_some() {
+        await_turn()?;
+    }
     loop {
         match try_prepare(node, change.clone(), by, deadline) {
-            Ok(prepared) => return Ok(prepared),
-            // Another change is in progress; its own timeout limits the wait.
-            Err(error) if error.code == Code::Conflict && error != catalog::transactions::lost_error() => {
-                let turn = Turn::new(propose::current_database(), QueuedChange::Online { by, change: &change });
-                node.wait_for(deadline, "another schema change to end", |state| {
-                    (state.schema.pending.is_none() || is_temporary_change(&change) && turn.has_come(state))
-                        .then_some(())
-                })?;
-            }
-            Err(error) => return Err(error),
+            Err(error) if error.code == Code::Conflict && error != catalog::transactions::lost_error() => await_turn()?,
+            prepared => return prepared,
         }
     }
 }

@@ -20,7 +20,7 @@ pub fn execute_statement(statement: &PlacementStatement, by: RoleId, deadline: D
     let op = Op::ChangePlacement { change: change.clone(), by };
     node.catch_up(deadline)?;
     if matches!(change, PlacementChange::Relocate { .. }) {
-        node.wait_for(deadline, "another schema change", |state| state.schema.pending.is_none().then_some(()))?;
+        node.wait_for(deadline, "another schema change", |state| state.schema.pending.is_empty().then_some(()))?;
     }
     let before = node.state().in_database(node::propose::current_database());
     let after = placement::state_after(&before, op.clone())?;

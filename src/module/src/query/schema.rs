@@ -367,8 +367,8 @@ impl Schema for CatalogSchema {
     fn catalog(&self) -> Option<Catalog> {
         static CACHE: Cache = Cache::new();
         let earlier = self.snapshot.as_ref().and_then(|snapshot| {
-            let state = snapshot.state_in(self.database())?;
-            Some(self.with_state(state.clone()).open_catalog(&snapshot.cache))
+            let state = snapshot.state_for(&self.state)?;
+            Some(self.with_state(state).open_catalog(&snapshot.cache))
         });
         Some(self.open_catalog(&CACHE).with_earlier(earlier))
     }

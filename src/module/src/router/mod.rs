@@ -231,7 +231,7 @@ impl RoutingSnapshot {
         Ok(RoutingSnapshot {
             version: state.version,
             schema_version: state.schema.version,
-            may_change_definitions: state.schema.pending.is_some()
+            may_change_definitions: !state.schema.pending.is_empty()
                 || !state.transactions.locks.is_empty()
                 || tables.has_constraints(),
             has_table_locks: !state.transactions.locks.is_empty(),

@@ -2,7 +2,7 @@
 //! replica waits for it to arrive by replication.
 
 use super::progress::{self, Phase};
-use super::{provisional_indexes, reconciler, resharding, rows};
+use super::{claims, provisional_indexes, reconciler, resharding, rows};
 use crate::host::{Deadline, failpoint, space};
 use crate::local::memory::{self, IndexReservation};
 use crate::node::Node;
@@ -12,11 +12,12 @@ use boot::memtx::INDEX_ENTRY_BYTES;
 use catalog::schema::{SchemaChangeId, UNTIL_CANCELLED};
 use catalog::{ExistingRowsAction, PendingChange, PendingTableWork};
 use model::{Alteration, Code, Durability, Error, Result, SchemaChange, Table, TableState, sqlstate};
-use std::cell::Cell;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 tx_local! {
-    /// The last change that has failed here, and the time until which it may be repeated.
-    static RETRIES_END: Cell<Option<(SchemaChangeId, Deadline)>> = const { Cell::new(None) };
+    /// The changes that have failed here, and the times until which they may be repeated.
+    static RETRIES_END: RefCell<BTreeMap<SchemaChangeId, Deadline>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Returns when this instance has completed its part of the change.
@@ -25,7 +26,7 @@ tx_local! {
 /// may repeat the call after a retryable error.
 pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result<()> {
     let state = node.state();
-    let all = state.pending_table_work();
+    let all = state.table_work(pending.id);
     if all.is_empty() {
         return Ok(());
     }
@@ -43,12 +44,12 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
     }
     let work = || {
         // The work may be done already, because the leader repeats its request while it lasts.
-        if node.status.schema.borrow().as_ref() == Some(&(pending.id, None)) {
+        if node.status.schema.borrow().get(&pending.id) == Some(&None) {
             return Ok(());
         }
-        progress::begin_change(pending.id);
+        progress::begin_change(&node.state(), pending.id);
         // A transaction that was prepared before the change must be applied before rows are checked or indexed.
-        reconciler::await_operations(node)?;
+        reconciler::await_operations(node, pending.id)?;
         all.iter().try_for_each(|work| build_table(node, pending, work)).map_err(final_if_out_of_memory)?;
         let mut successors = all.iter().filter(|work| work.rows == ExistingRowsAction::Reshard);
         successors.try_for_each(|work| resharding::copy_rows(node, pending.id, work))?;
@@ -62,16 +63,18 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
         Ok(())
     };
     let tables = all.iter().map(|work| work.table.id).collect();
-    reconciler::build_exclusively(node, pending.id, tables, deadline, || {
+    claims::with_claim(node, pending.id, &tables, deadline, || {
         work().map_err(|error| final_if_stalled(node, pending, error))
     })
 }
 
-/// A change without a timeout must not be repeated for ever, because all others wait for it.
+/// A change without a timeout must not be repeated for ever, because others wait for it.
 fn final_if_stalled(node: &Node, pending: &PendingChange, error: Error) -> Error {
-    let earlier = RETRIES_END.get().filter(|(id, _)| *id == pending.id);
-    let until = earlier.map_or_else(|| Deadline::after_ms(node.state().schema_timeout_ms(0)), |(_, until)| until);
-    RETRIES_END.set(Some((pending.id, until)));
+    let state = node.state();
+    let until = RETRIES_END.with_borrow_mut(|ends| {
+        ends.retain(|id, _| state.schema.pending.has(*id));
+        *ends.entry(pending.id).or_insert_with(|| Deadline::after_ms(state.schema_timeout_ms(0)))
+    });
     if pending.timeout_ms != UNTIL_CANCELLED || !until.has_passed() || !error.code.is_retryable() {
         return error;
     }
@@ -95,7 +98,7 @@ fn build_table(node: &Node, pending: &PendingChange, work: &PendingTableWork) ->
     }
     failpoint::trigger("schema.rows_prepared");
     let build_index = |index, row: &[u8]| {
-        progress::begin(Phase::Indexing, table.id);
+        progress::begin(pending.id, Phase::Indexing, table.id);
         provisional_indexes::build(pending.id, table, index, row)
     };
     let built = rows::retry_without_moved_rows(node, pending.id, || spaces::create_or_update_with(table, build_index));

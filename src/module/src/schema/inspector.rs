@@ -100,10 +100,10 @@ fn inspect_once(node: &Node, last: &mut Option<SchemaInspection>) -> Result<bool
     let state = node.state();
     let mut findings = Findings::collect(node, &state)?;
     // The end of a draft's step changes no version, and so wakes nobody.
-    if state.schema.pending_step().is_some() {
+    if state.schema.pending.has_step() {
         return Ok(false);
     }
-    if state.schema.pending.is_some() || version(&node.state()) != version(&state) {
+    if !state.schema.pending.is_empty() || version(&node.state()) != version(&state) {
         return Ok(true);
     }
     let can_repair = findings.differs.len() > findings.lost;

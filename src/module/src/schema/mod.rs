@@ -1,6 +1,7 @@
 //! Keeps this instance's spaces, indexes and global table rows consistent with the catalog.
 
 pub mod build;
+pub mod claims;
 pub mod global_rows;
 pub mod inspector;
 pub mod progress;

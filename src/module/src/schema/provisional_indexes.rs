@@ -11,6 +11,7 @@
 //! A provisional index is dropped when its schema change or its master's term ends, and after a restart. That is always
 //! safe, because the published row alone creates the index.
 
+use super::claims;
 use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, Space, fiber, local_writes};
 use crate::node::{self, Node, schema_change};
@@ -21,7 +22,8 @@ use catalog::schema::TABLE_ID_FIRST;
 use catalog::{Replicaset, SchemaChangeId, State};
 use model::{Code, Error, InstanceName, Result, Table, TableId};
 use serde::{Deserialize, Serialize};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use wire::message::{decode, encode};
 
 pub const BUILD_INDEX_RPC: &str = "picodata.peer.build_index";
@@ -48,8 +50,10 @@ struct Request {
 }
 
 tx_local! {
-    /// The scope of this instance's provisional indexes; None if it has none. An earlier process may have left some.
-    static BUILT_IN: Cell<Option<Scope>> = const { Cell::new(Some(Scope { term: u64::MAX, change: 0 })) };
+    /// The tables that may have provisional indexes on this instance.
+    static BUILT_IN: RefCell<BTreeMap<TableId, Scope>> = const { RefCell::new(BTreeMap::new()) };
+    /// Whether `BUILT_IN` has those that an earlier process has left.
+    static KNOWS_LEFTOVERS: Cell<bool> = const { Cell::new(false) };
 }
 
 fn own_replicaset<'s>(node: &Node, state: &'s State) -> Option<&'s Replicaset> {
@@ -63,13 +67,16 @@ fn in_sync_replicas(node: &Node) -> Vec<InstanceName> {
 }
 
 impl Scope {
-    fn current(node: &Node) -> Option<Self> {
+    const ENDED: Self = Self { term: u64::MAX, change: claims::NO_CHANGE };
+
+    fn is_current(self, node: &Node) -> bool {
         let state = node.state();
-        Some(Self { term: own_replicaset(node, &state)?.master_term, change: state.schema.pending.as_ref()?.id })
+        own_replicaset(node, &state).is_some_and(|it| it.master_term == self.term)
+            && state.schema.pending.has(self.change)
     }
 
     fn check(self, node: &Node) -> Result<()> {
-        if Self::current(node) == Some(self) { Ok(()) } else { Err(ended_error()) }
+        if self.is_current(node) { Ok(()) } else { Err(ended_error()) }
     }
 }
 
@@ -77,12 +84,12 @@ fn ended_error() -> Error {
     Error::new(Code::SchemaChanged, "the schema change or the master's term ended while an index was built")
 }
 
-/// Builds an index of a pending change on a master and its replicas. The caller holds `Node::schema_work`.
+/// Builds an index of a pending change on a master and its replicas. The caller has claimed the space.
 ///
 /// Errors: those of `spaces::build_index`; `SchemaChanged`; `NotReady` while a replica lags.
 pub(super) fn build(change: SchemaChangeId, table: &Table, index: u32, row: &[u8]) -> Result<()> {
     let node = node::get()?;
-    drop_stale_locked(node)?;
+    drop_stale_of(node, table.id)?;
     let is_new =
         index != 0 && (!spaces::has_index(table.id, index)? || spaces::has_provisional_index(table.id, index)?);
     let is_possible = is_new && node.state().format >= FORMAT_17 && local_writes::are_supported();
@@ -109,7 +116,7 @@ fn build_here(node: &Node, scope: Scope, table: &Table, index: u32, row: &[u8]) 
     if spaces::has_index(table.id, index)? {
         return Ok(());
     }
-    BUILT_IN.set(Some(scope));
+    BUILT_IN.with_borrow_mut(|tables| tables.insert(table.id, scope));
     spaces::build_index(table, index, &spaces::marked_provisional(row))
 }
 
@@ -145,10 +152,10 @@ pub fn serve_build_index(call: &mut Call<'_>) -> Result<()> {
     // A replica whose catalog is stuck must not make the master ask again and again.
     schema_change::wait_applied(node, applied, Deadline::after_ms(ROUND_MS / 2))
         .map_err(|error| Error { code: Code::NotReady, ..error })?;
-    node.schema_work.run(deadline, || {
-        drop_stale_locked(node)?;
+    claims::with_claim(node, scope.change, &[table].into(), deadline, || {
+        drop_stale_of(node, table)?;
         let state = node.state();
-        let all = state.pending_table_work();
+        let all = state.table_work(scope.change);
         let table = all.iter().map(|work| &work.table).find(|it| it.id == table).ok_or_else(ended_error)?;
         let row = spaces::defined_index_rows(table).remove(&index).ok_or_else(ended_error)?;
         let built = build_here(node, scope, table, index, &row);
@@ -157,26 +164,36 @@ pub fn serve_build_index(call: &mut Call<'_>) -> Result<()> {
     })
 }
 
-fn may_have_stale(node: &Node) -> bool {
-    BUILT_IN.get().is_some_and(|scope| Some(scope) != Scope::current(node))
+/// The tables whose provisional indexes will not be published.
+fn stale_tables(node: &Node) -> Result<Vec<TableId>> {
+    if !KNOWS_LEFTOVERS.get() {
+        for (table, index) in spaces::existing_indexes(TABLE_ID_FIRST)? {
+            if spaces::has_provisional_index(table, index)? {
+                BUILT_IN.with_borrow_mut(|tables| tables.insert(table, Scope::ENDED));
+            }
+        }
+        KNOWS_LEFTOVERS.set(true);
+    }
+    Ok(BUILT_IN.with_borrow(|all| all.iter().filter(|(_, it)| !it.is_current(node)).map(|(id, _)| *id).collect()))
 }
 
-/// Drops the provisional indexes that will not be published. Waits for a running build, which cannot be interrupted.
+/// Drops the provisional indexes that will not be published. Those of a running build stay until that has ended.
 ///
 /// Errors: any Tarantool error.
 pub(super) fn drop_stale(node: &Node) -> Result<()> {
-    if may_have_stale(node) { node.schema_work.run(Deadline::NEVER, || drop_stale_locked(node)) } else { Ok(()) }
+    stale_tables(node)?.into_iter().filter(|table| !claims::is_claimed(*table)).try_for_each(|table| {
+        claims::with_claim(node, claims::NO_CHANGE, &[table].into(), Deadline::NEVER, || drop_stale_of(node, table))
+    })
 }
 
-fn drop_stale_locked(node: &Node) -> Result<()> {
-    if !may_have_stale(node) {
-        return Ok(());
-    }
-    for (table, index) in spaces::existing_indexes(TABLE_ID_FIRST)? {
-        if spaces::has_provisional_index(table, index)? {
-            spaces::drop_index(table, index)?;
+fn drop_stale_of(node: &Node, table: TableId) -> Result<()> {
+    if stale_tables(node)?.contains(&table) {
+        for index in spaces::index_rows(table)?.into_keys() {
+            if spaces::has_provisional_index(table, index)? {
+                spaces::drop_index(table, index)?;
+            }
         }
+        BUILT_IN.with_borrow_mut(|tables| tables.remove(&table));
     }
-    BUILT_IN.set(None);
     Ok(())
 }

@@ -4,8 +4,8 @@
 //! A master changes Tarantool's schema, and replicas receive the changes by replication. The work is always derived by
 //! comparison and never stored, so after a crash or a full disk the next attempt simply continues it.
 
-use super::{provisional_indexes, stale_spaces};
-use crate::host::{Deadline, WorkSignal, failpoint, fiber, guard, space};
+use super::{claims, provisional_indexes, stale_spaces};
+use crate::host::{Deadline, WorkSignal, failpoint, fiber, space};
 use crate::local::box_cfg;
 use crate::node::Node;
 use crate::node::raft::disk;
@@ -16,7 +16,7 @@ use catalog::schema::TABLE_ID_FIRST;
 use catalog::{SchemaChangeId, State};
 use model::access::ADMIN;
 use model::{Code, Error, Result, Table, TableId, TableState};
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Display;
 
@@ -29,8 +29,6 @@ pub(super) const TABLES_PER_YIELD: usize = 100;
 
 tx_local! {
     static DUE: Cell<Option<&'static WorkSignal>> = const { Cell::new(None) };
-    /// The change whose build holds `Node::schema_work`, and the spaces that it works on.
-    static BUILD: RefCell<Option<(SchemaChangeId, BTreeSet<TableId>)>> = const { RefCell::new(None) };
 }
 
 /// Starts the fiber that reconciles the schema after catalog changes.
@@ -61,52 +59,16 @@ pub fn reconcile(node: &Node) -> Result<()> {
     if due_version(node).is_none() {
         return Ok(());
     }
-    loop {
-        node.schema_work.await_idle_or(|| spaces_of_build(node).is_some())?;
-        if !node.schema_work.is_busy() {
-            return node.schema_work.run(Deadline::NEVER, || reconcile_locked(node));
-        }
-        let beside_build = || spaces_of_build(node).map(|built| run_pass(node, &built)).transpose();
-        if node.reconciliation.run(Deadline::NEVER, beside_build)?.is_some() {
-            return Ok(());
-        }
-    }
-}
-
-/// Runs the build of a change on these spaces. Only the reconciliation of other spaces can run beside it.
-pub(super) fn build_exclusively(
-    node: &Node,
-    change: SchemaChangeId,
-    tables: BTreeSet<TableId>,
-    deadline: Deadline,
-    build: impl FnOnce() -> Result<()>,
-) -> Result<()> {
-    node.schema_work.run(deadline, || {
-        BUILD.set(Some((change, tables.clone())));
-        let built = guard::catch_panic(build);
-        BUILD.set(None);
-        let joined = node.reconciliation.run(Deadline::NEVER, || Ok(()));
-        stale_spaces::mark(tables);
-        built.and(joined)
-    })
-}
-
-/// The spaces of the running build, if they need nothing from the reconciler.
-fn spaces_of_build(node: &Node) -> Option<BTreeSet<TableId>> {
-    let (change, tables) = BUILD.with_borrow(Clone::clone)?;
-    let is_pending = node.state().schema.pending.as_ref().is_some_and(|pending| pending.id == change);
-    let is_same_term = node.master_term() == Some(node.status.reconciled.get().0);
-    (is_pending && is_same_term && !tables.iter().copied().any(storage::table_locks::is_unsettled)).then_some(tables)
+    let may_run = || due_version(node).is_none() || claims::spaces_to_skip(node).is_some();
+    let pass = || claims::spaces_to_skip(node).map(|skipped| run_pass(node, &skipped)).transpose();
+    while claims::beside_builds(node, may_run, pass)?.is_none() && due_version(node).is_some() {}
+    Ok(())
 }
 
 /// The master term and the `State::spaces_version` to reach; None if there is nothing to do.
 fn due_version(node: &Node) -> Option<(u64, u64)> {
     let term = node.master_term().filter(|_| !space::is_read_only())?;
     Some((term, node.state().spaces_version())).filter(|wanted| *wanted != node.status.reconciled.get())
-}
-
-fn reconcile_locked(node: &Node) -> Result<()> {
-    node.reconciliation.run(Deadline::NEVER, || run_pass(node, &BTreeSet::new()))
 }
 
 fn run_pass(node: &Node, skipped: &BTreeSet<TableId>) -> Result<()> {
@@ -124,10 +86,11 @@ fn run_pass(node: &Node, skipped: &BTreeSet<TableId>) -> Result<()> {
     Ok(())
 }
 
-/// Waits for the running operations, for a caller that holds `Node::schema_work`. The commit of a draft may be among
-/// them, and need its spaces changed.
-pub(super) fn await_operations(node: &Node) -> Result<()> {
-    storage::get()?.await_operations(|| due_version(node).is_some(), || reconcile_locked(node))
+/// Waits for the running operations, in the build of a change. The commit of a draft may be among them, and need its
+/// spaces changed.
+pub(super) fn await_operations(node: &Node, change: SchemaChangeId) -> Result<()> {
+    let is_due = || due_version(node).is_some();
+    claims::suspended(node, change, || storage::get()?.await_operations(is_due, || reconcile(node)))
 }
 
 /// Reconciles unconditionally, after Tarantool's schema was changed by hand.

@@ -51,8 +51,7 @@ impl Layouts {
     ///
     /// Errors: `SchemaChanged` when the change is over.
     fn of(state: &State, change: SchemaChangeId, successor: TableId) -> Result<Self> {
-        let is_pending = state.schema.pending.as_ref().is_some_and(|pending| pending.id == change);
-        let all = if is_pending { state.pending_table_work() } else { Default::default() };
+        let all = state.table_work(change);
         let find = |id: Option<TableId>| {
             let work = all.iter().find(|work| Some(work.table.id) == id);
             work.ok_or_else(|| Error::new(Code::SchemaChanged, "the schema change has already ended"))
@@ -89,10 +88,10 @@ pub(super) fn copy_rows(node: &Node, change: SchemaChangeId, work: &PendingTable
     let (mut cursor, mut has_more) = (BucketCursor::new(old.table.id, ALL_BUCKETS), true);
     let (mut outbox, mut copy) = (BTreeMap::<&ReplicasetName, Vec<u8>>::new(), Vec::new());
     let mut uncommitted = UncommittedRows::of(&state, old.table.id);
-    super::progress::begin(super::progress::Phase::Copying, old.table.id);
+    super::progress::begin(change, super::progress::Phase::Copying, old.table.id);
     while has_more {
         let mut add = |tuple: &[u8]| {
-            super::progress::count_row();
+            super::progress::count_row(change);
             // Restored data can have outdated rows of buckets that moved away.
             if !storage.guard.borrow().is_readable(bucket_of_stored(tuple)?) {
                 return Ok(());

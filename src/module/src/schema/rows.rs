@@ -50,7 +50,7 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
     if matches!(work.rows, ExistingRowsAction::None | ExistingRowsAction::Reshard) {
         return Ok(());
     }
-    super::reconciler::await_operations(node)?;
+    super::reconciler::await_operations(node, change)?;
     await_moves(node)?;
     if work.table.is_global() && !work.adds_unique && node.raft.has_deferred_writes(work.table.id) {
         return Err(Error::new(Code::NotReady, "this instance is still receiving the table's rows"));
@@ -65,7 +65,7 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
     let here = &state.topology.instance(&node.me.name)?.replicaset;
     let has_moves = layout.is_sharded() && state.format >= FORMAT_WITH_DRAFTS && !state.placement.moves.is_empty();
     let phase = if work.rows == ExistingRowsAction::Backfill { Phase::Rewriting } else { Phase::Checking };
-    progress::begin(phase, work.table.id);
+    progress::begin(change, phase, work.table.id);
     let mut rows = Space(work.table.id).iterate(0, IteratorKind::All, &[0x90])?;
     let (mut has_more, field_count) = (true, layout.table.first_column_field() + layout.width());
     while has_more {
@@ -77,7 +77,7 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
                 break;
             }
             bytes += row.len().max(SLICE_BYTES / SLICE_ROWS);
-            progress::count_row();
+            progress::count_row(change);
             // The owner of a bucket has the present version of a row that a move has left here.
             if has_moves && state.placement.owner(bucket_of_stored(&row)?) != Some(here) {
                 continue;
@@ -126,7 +126,7 @@ pub fn retry_without_moved_rows(node: &Node, change: SchemaChangeId, build: impl
 
 /// Errors: `SchemaChanged` when the change is over.
 pub fn check_change_is_pending(node: &Node, change: SchemaChangeId) -> Result<()> {
-    let is_pending = node.state().schema.pending.as_ref().is_some_and(|pending| pending.id == change);
+    let is_pending = node.state().schema.pending.has(change);
     if is_pending { Ok(()) } else { Err(Error::new(Code::SchemaChanged, "the schema change has already ended")) }
 }
 
@@ -146,7 +146,7 @@ fn backfill(
         check_change_is_pending(node, change)?;
         let written = match layout.is_sharded() {
             true => watching::unseen_by_read_views(|| backfill_locally(layout, rows)),
-            false => backfill_through_raft(node, work, rows),
+            false => backfill_through_raft(node, change, work, rows),
         };
         match written {
             Err(error) if error.code == Code::Conflict => {}
@@ -172,7 +172,12 @@ fn backfill_locally(layout: &Layout, rows: &[ShortRow]) -> Result<()> {
 
 /// Backfills a global table. The master of the first replicaset proposes the update through Raft, and the others wait
 /// for it.
-fn backfill_through_raft(node: &Node, work: &PendingTableWork, rows: &[ShortRow]) -> Result<()> {
+fn backfill_through_raft(
+    node: &Node,
+    change: SchemaChangeId,
+    work: &PendingTableWork,
+    rows: &[ShortRow],
+) -> Result<()> {
     if work.adds_unique {
         let message = "a global table cannot get a unique index while its rows are rewritten";
         return Err(Error::new(Code::Unsupported, message)
@@ -186,7 +191,7 @@ fn backfill_through_raft(node: &Node, work: &PendingTableWork, rows: &[ShortRow]
             let row = Space(work.table.id).get(0, key).ok().flatten();
             row.is_some_and(|row| field_of(&row.to_vec(), work.table.columns.len() - 1).is_none())
         };
-        let is_over = |state: &State| (state.schema.pending.is_none() || !keys().any(is_short)).then_some(());
+        let is_over = |state: &State| (!state.schema.pending.has(change) || !keys().any(is_short)).then_some(());
         return node.wait_for(Deadline::after_ms(LOG_TIMEOUT_MS), "rows of a global table", is_over);
     }
     let is_there = |key: &&Vec<u8>| !matches!(Space(work.table.id).get(0, key), Ok(None));

@@ -28,7 +28,7 @@ pub fn abandon_if_unused(hello: &Hello) {
 fn is_unused(state: &State) -> bool {
     let schema = &state.schema;
     let has_schema = schema.last_finished_change_id() > 0
-        || schema.pending.is_some()
+        || !schema.pending.is_empty()
         || !(schema.tables.is_empty() && schema.views.is_empty() && schema.routines.is_empty());
     let has_users = state.access.roles.keys().any(|role| *role >= ROLE_ID_FIRST);
     let has_programs = !state.programs.roles.is_empty();

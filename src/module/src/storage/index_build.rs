@@ -19,7 +19,7 @@ use crate::host::lua::script::{Arg, Script};
 use crate::host::{Space, Transaction, process, space, version};
 use crate::local::notes;
 use model::{Code, Error, Result, Table, TableId};
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::ffi::CStr;
 
 static LUA: Script = Script { name: c"=picodata.index_build", source: include_str!("index_build.lua"), uses: &[] };
@@ -27,9 +27,8 @@ static LUA: Script = Script { name: c"=picodata.index_build", source: include_st
 const ATTEMPTS_MAX: usize = 3;
 
 tx_local! {
-    /// The table whose writes are blocked during the final attempt to build its index. The schema reconciler builds one
-    /// index at a time.
-    static LOCKED: Cell<Option<TableId>> = const { Cell::new(None) };
+    /// The tables whose writes are blocked during the final attempt to build an index.
+    static LOCKED: RefCell<Vec<TableId>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Creates or changes a secondary index; `row` is its row in Tarantool's `_index`. Yields.
@@ -47,7 +46,7 @@ pub fn build(table: &Table, index: u32, row: &[u8]) -> Result<()> {
         let watch = RollbackWatch::new(table.id)?;
         // Writes that the trigger has not seen must finish first, so that they cannot be rolled back later.
         flush_log()?;
-        LOCKED.set((attempt == ATTEMPTS_MAX).then_some(table.id));
+        LOCKED.with_borrow_mut(|tables| tables.extend((attempt == ATTEMPTS_MAX).then_some(table.id)));
         let built = watch.build(index, row);
         // After a successful build, the commit of the index has already flushed the WAL.
         if built.is_err() {
@@ -82,7 +81,7 @@ fn check_complete(table: TableId, index: u32, row: &[u8]) -> Result<()> {
 /// Errors: `NotReady`, on which routers retry, while writes to this table wait for an index.
 #[inline]
 pub fn check_unlocked(table: TableId) -> Result<()> {
-    match LOCKED.get() == Some(table) {
+    match LOCKED.with_borrow(|tables| tables.contains(&table)) {
         true => Err(Error::new(Code::NotReady, "writes to the table wait until its new index is built")),
         false => Ok(()),
     }
@@ -139,7 +138,7 @@ impl RollbackWatch {
 
 impl Drop for RollbackWatch {
     fn drop(&mut self) {
-        LOCKED.set(None);
+        LOCKED.with_borrow_mut(|tables| tables.retain(|table| *table != self.0));
         if let Err(error) = self.call(c"unwatch") {
             log::warn!("schema: the trigger of an index build was not removed: {error}");
         }

@@ -26,8 +26,8 @@ use tlua::ffi::lua_State;
 const MARK: &str = "settled";
 
 tx_local! {
-    /// The fiber that is within `unseen_by_read_views`.
-    static BACKFILLER: Cell<Option<usize>> = const { Cell::new(None) };
+    /// The fibers that are within `unseen_by_read_views`.
+    static BACKFILLERS: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
     /// For each table with the trigger, the number of its users.
     static TRIGGERS: RefCell<HashMap<TableId, usize>> = RefCell::default();
     /// For each table, the number of those users that want its changed rows.
@@ -216,9 +216,11 @@ pub fn watch_constrained_tables(tables: &TableSet, is_master: bool) {
 
 /// Runs writes that only append fields to tuples. Readers see the same rows afterwards, and so need no old versions.
 pub fn unseen_by_read_views(write: impl FnOnce() -> Result<()>) -> Result<()> {
-    BACKFILLER.set(Some(fiber::id()).filter(|_| !super::transactions::snapshots::has_backup_scan()));
+    if !super::transactions::snapshots::has_backup_scan() {
+        BACKFILLERS.with_borrow_mut(|all| all.push(fiber::id()));
+    }
     let result = guard::catch_panic(write);
-    BACKFILLER.set(None);
+    BACKFILLERS.with_borrow_mut(|all| all.retain(|id| *id != fiber::id()));
     result
 }
 
@@ -258,7 +260,7 @@ fn report_change(table: TableId, tuples: impl FnOnce() -> (Option<Tuple>, Option
     if layout.is_some_and(|it| it.is_sharded()) && !storage.guard.borrow().is_readable(bucket_of_stored(tuple)?) {
         return Ok(Ok(()));
     }
-    if BACKFILLER.get().is_some_and(|id| id == fiber::id()) {
+    if BACKFILLERS.with_borrow(|all| !all.is_empty() && all.contains(&fiber::id())) {
         return Ok(Ok(()));
     }
     let change = Change { table, at, old, new };

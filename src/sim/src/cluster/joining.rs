@@ -72,7 +72,7 @@ impl World {
             lease_end_us: 0,
             follows: Upstream::default(),
             fenced: None,
-            schema: None,
+            schema: Default::default(),
             is_diverged: false,
             is_changing: false,
             fencing: None,

@@ -10,7 +10,7 @@ use super::world::World;
 use crate::invariants::CheckResult;
 use crate::scenario::Defect;
 use catalog::{Instance, InstanceState, Setting};
-use governor::{CaughtUpReplicas, FenceReport, InstanceReport, SchemaReport, Upstream};
+use governor::{CaughtUpReplicas, FenceReport, InstanceReport, Upstream};
 use model::{Format, ReplicasetName};
 use replication::{MemberPosition, Vclock, lease};
 use std::collections::BTreeSet;
@@ -241,11 +241,12 @@ impl World {
         self.on_catalog_change(number)
     }
 
-    /// Reports the pending schema change as applied on this instance.
+    /// Reports a pending schema change as applied on this instance.
     pub fn change_schema(&mut self, number: u64, id: u64) {
         let Some(process) = self.process(number) else { return };
-        if process.state.schema.pending.as_ref().is_some_and(|pending| pending.id == id) {
-            process.schema = Some(SchemaReport { id, error: None });
+        if process.state.schema.pending.has(id) {
+            process.schema.retain(|id, _| process.state.schema.pending.has(*id));
+            process.schema.insert(id, None);
             self.send_reports(number);
         }
     }

@@ -155,7 +155,7 @@ pub struct Process {
     pub lease_end_us: u64,
     pub follows: Upstream,
     pub fenced: Option<FenceReport>,
-    pub schema: Option<SchemaReport>,
+    pub schema: SchemaReport,
     pub is_diverged: bool,
     /// Whether a change of the master that it follows is under way.
     pub is_changing: bool,

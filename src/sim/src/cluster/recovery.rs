@@ -91,7 +91,7 @@ impl World {
         {
             return Some(format!("{} has not left", leaver.name));
         }
-        if leader.state.schema.pending.is_some() {
+        if !leader.state.schema.pending.is_empty() {
             return Some("a schema change is pending".into());
         }
         if self.options.has_programs

@@ -42,7 +42,7 @@ impl Execution<'_> {
         let schema = self.cluster.schema();
         let warning = match &mut change {
             AccessChange::SetSessionDefaults(defaults) => session_defaults::complete(defaults, statement, &*schema)?,
-            _ => None,
+            _ => grantor_warning(&statement.grantors, &caller),
         };
         let mut databases = DatabaseResolver { lists: statement.databases.iter(), schema: &*schema, warning };
         let mut change = databases.resolve(change)?;
@@ -58,28 +58,17 @@ impl Execution<'_> {
             self.drop_all(&drops_of_owned(from, cascade, &*schema)).await?;
         }
         self.context.began_writing.store(true, Ordering::Relaxed);
-        let warning = match (&change, statement.is_superuser) {
-            (AccessChange::AlterRole { name, .. }, Some(is_wanted)) if is_wanted != schema.is_superuser(name) => {
-                self.alter_superuser(name, is_wanted, &change).await?
-            }
-            _ => self.cluster.change_access(change, self.deadline).await.map(|()| databases.warning)?,
-        };
-        Ok(self.result_of_access_change(&statement.ignored_privileges, warning))
-    }
-
-    /// Applies the other options of ALTER ROLE, and then grants or revokes `admin`. May return a warning.
-    async fn alter_superuser(&self, name: &str, is_wanted: bool, options: &AccessChange) -> Result<Option<String>> {
-        let (roles, members) = (vec!["admin".to_owned()], vec![name.to_owned()]);
-        let membership = match is_wanted {
-            true => AccessChange::GrantRoles { roles, to: members, grantable: false },
-            false => AccessChange::RevokeRoles { roles, from: members, option_only: false, cascade: false },
-        };
-        // Instances do not look for changes of logins within a batch, so these are two changes.
-        self.cluster.schema().check_access_change(&membership)?;
-        self.cluster.change_access(options.clone(), self.deadline).await?;
-        self.cluster.change_access(membership, self.deadline).await?;
-        let stays = !is_wanted && self.cluster.schema().is_superuser(name);
-        Ok(stays.then(|| format!("\"{name}\" stays a superuser: it is admin, or a member of another superuser")))
+        let mut demoted = None;
+        if let AccessChange::AlterRole { name, is_superuser, .. } = &mut change {
+            // Dumps repeat the option for every role, also for `admin`, and in clusters before format 19.
+            is_superuser.take_if(|is_wanted| *is_wanted == schema.is_superuser(name));
+            demoted = (*is_superuser == Some(false)).then(|| name.clone());
+        }
+        self.cluster.change_access(change, self.deadline).await?;
+        let stays = demoted
+            .filter(|name| self.cluster.schema().is_superuser(name))
+            .map(|name| format!("\"{name}\" stays a superuser: it is admin, or a member of another superuser"));
+        Ok(self.result_of_access_change(&statement.ignored_privileges, stays.or(databases.warning)))
     }
 
     /// Reads the time of VALID UNTIL. Before format 17 no password expires, so `infinity` changes nothing.
@@ -125,6 +114,12 @@ impl Execution<'_> {
         }
         Ok(made)
     }
+}
+
+/// A membership ends when its grantor loses the right to grant it, so another one cannot be recorded for show.
+fn grantor_warning(grantors: &[String], caller: &str) -> Option<String> {
+    let other = grantors.iter().find(|name| *name != caller && *name != CURRENT_USER)?;
+    Some(format!("GRANTED BY \"{other}\" has no effect: the role is granted by the current user"))
 }
 
 /// Lets the name of a sequence stand where that of a table can, as in `ALTER TABLE name OWNER TO` of a dump.

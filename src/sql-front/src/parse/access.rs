@@ -49,7 +49,13 @@ pub(crate) fn access_statement(source: &mut StatementParser) -> Result<Option<Ac
         return Ok(None);
     };
     let databases = [named.databases, statement.databases].concat();
-    Ok(Some(AccessStatement { routines: named.routines, databases, ignored_privileges, ..statement }))
+    Ok(Some(AccessStatement {
+        routines: named.routines,
+        grantors: named.grantors,
+        databases,
+        ignored_privileges,
+        ..statement
+    }))
 }
 
 /// The names in a GRANT or REVOKE that are checked when it runs.
@@ -57,6 +63,7 @@ pub(crate) fn access_statement(source: &mut StatementParser) -> Result<Option<Ac
 struct NamedObjects {
     routines: Vec<RoutineName>,
     databases: Vec<Vec<String>>,
+    grantors: Vec<String>,
 }
 
 /// Joins a GRANT or REVOKE with those that follow it in the text.
@@ -76,6 +83,7 @@ pub(super) fn join_following_grants(source: &mut StatementParser, first: &mut Ac
         changes.push(next.change);
         first.routines.extend(next.routines);
         first.databases.extend(next.databases);
+        first.grantors.extend(next.grantors);
         first.ignored_privileges.extend(next.ignored_privileges);
     }
     if changes.len() > 1 {
@@ -254,12 +262,9 @@ pub(super) fn parse_with_option(source: &mut StatementParser, kind: &str) -> Res
         source.expect_word(kind)?;
         source.expect_word("OPTION")?;
     }
-    // `pg_dumpall` names the grantor of each membership. As in PostgreSQL 15, that changes nobody's privileges.
-    if kind == "ADMIN" && source.take_word("GRANTED") {
-        source.expect_word("BY")?;
-        parse_role(source)?;
+    if kind != "ADMIN" {
+        refuse_granted_by(source)?;
     }
-    refuse_granted_by(source)?;
     Ok(is_written)
 }
 
@@ -276,7 +281,14 @@ fn grant(source: &mut StatementParser, named: &mut NamedObjects, ignored: &mut V
         Granted::Rights(rights, on) => {
             AccessChange::Grant { rights, on, to, grantable: parse_with_option(source, "GRANT")? }
         }
-        Granted::Roles(roles) => AccessChange::GrantRoles { roles, to, grantable: parse_with_option(source, "ADMIN")? },
+        Granted::Roles(roles) => {
+            let grantable = parse_with_option(source, "ADMIN")?;
+            if source.take_word("GRANTED") {
+                source.expect_word("BY")?;
+                named.grantors.push(parse_role(source)?);
+            }
+            AccessChange::GrantRoles { roles, to, grantable }
+        }
     })
 }
 
@@ -440,10 +452,7 @@ fn create(source: &mut StatementParser) -> Result<AccessStatement> {
     let kind = take_any(source, &KINDS);
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let name = source.name()?.text;
-    let (at, options) = (source.position(), options(source)?);
-    if options.is_superuser == Some(true) {
-        return Err(source.unsupported("the user or role option SUPERUSER", at).with_hint("GRANT admin TO the user"));
-    }
+    let options = options(source)?;
     let can_log_in = options.can_log_in.unwrap_or(kind == Some("USER"));
     let change = AccessChange::CreateRole {
         name,
@@ -452,6 +461,7 @@ fn create(source: &mut StatementParser) -> Result<AccessStatement> {
         if_not_exists,
         valid_until_us: None,
         can_create_databases: options.can_create_databases.filter(|can| *can),
+        is_superuser: options.is_superuser.filter(|is| *is),
     };
     Ok(AccessStatement { password: options.password.flatten(), valid_until: options.valid_until, ..change.into() })
 }
@@ -487,8 +497,9 @@ fn alter(source: &mut StatementParser) -> Result<AccessStatement> {
         verifier: takes_away.then(PasswordVerifier::default),
         valid_until_us: None,
         can_create_databases,
+        is_superuser,
     };
-    Ok(AccessStatement { password: password.flatten(), valid_until, is_superuser, ..change.into() })
+    Ok(AccessStatement { password: password.flatten(), valid_until, ..change.into() })
 }
 
 /// Parses `SET audit = 'read,write'` and `RESET audit`.
@@ -558,7 +569,7 @@ mod tests {
         for (text, named) in [
             ("GRANT SELECT (a) ON t TO b", "single columns"),
             ("GRANT TRIGGER ON t TO b", "TRIGGER"),
-            ("CREATE USER a SUPERUSER", "SUPERUSER"),
+            ("CREATE USER a CREATEROLE", "CREATEROLE"),
             ("ALTER DEFAULT PRIVILEGES GRANT USAGE ON TYPES TO a", "ON TYPES"),
             ("GRANT SELECT ON t TO a GRANTED BY b", "GRANTED BY"),
             ("CREATE USER a PASSWORD 'x' USING md5", "USING"),

@@ -54,7 +54,7 @@ impl Catalog {
     /// Prepares a schema change; None when it has completed already.
     pub fn prepare(&mut self, change: &SchemaChange) -> Result<Option<PendingChange>> {
         self.apply(Op::SchemaPrepare { change: change.clone(), timeout_ms: 1000, by: model::access::ADMIN })?;
-        Ok(self.state.schema.pending.clone())
+        Ok(self.state.schema.pending.first().cloned())
     }
 
     /// Changes users, roles or privileges as `admin`.

@@ -34,6 +34,7 @@ fn users() -> Vec<Op> {
             name: name(),
             can_log_in: false,
             can_create_databases: None,
+            is_superuser: None,
             verifier: None,
             if_not_exists: false,
             valid_until_us: None,

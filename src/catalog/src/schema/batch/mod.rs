@@ -192,12 +192,6 @@ impl State {
 }
 
 impl Schema {
-    /// The pending change with its transaction, if it is a step of a draft.
-    pub fn pending_step(&self) -> Option<(SchemaChangeId, TransactionId, &Step)> {
-        let pending = self.pending.as_ref()?;
-        pending.staging.as_ref()?.step.as_ref().map(|(transaction, step)| (pending.id, *transaction, &**step))
-    }
-
     pub(crate) fn check_batch(&self, batch: &SchemaChange) -> Result<()> {
         let SchemaChange::Batch { changes, based_on } = batch else { return Ok(()) };
         if !(1..=BATCH_CHANGES_MAX).contains(&changes.len()) {

@@ -60,13 +60,14 @@ pub(crate) fn work_for_old_and_successor(
 }
 
 impl State {
-    /// Aborts a pending change that copies rows, because a replicaset may have lost those that it has received. Their
+    /// Aborts the pending changes that copy rows, because a replicaset may have lost those that it has received. Their
     /// senders would not send them again, and the commit would drop the originals. The same goes for drafts.
     pub(crate) fn abort_resharding(&mut self, cause: &str, version: u64) -> Vec<Change> {
-        let copies_rows = self.pending_table_work().iter().any(|work| work.rows == ExistingRowsAction::Reshard);
+        let copies_rows = |id: &_| self.table_work(*id).iter().any(|work| work.rows == ExistingRowsAction::Reshard);
+        let copying: Vec<_> = self.schema.pending.iter().map(|pending| pending.id).filter(copies_rows).collect();
         let (reason, mut changes) = (format!("{cause} while rows were being copied"), Vec::new());
-        if let Some(id) = self.schema.pending.as_ref().filter(|_| copies_rows).map(|pending| pending.id) {
-            changes = self.schema_abort(id, &reason, version).unwrap_or_default();
+        for id in copying {
+            changes.extend(self.schema_abort(id, &reason, version).unwrap_or_default());
         }
         for (id, _) in self.transactions.clone().drafts().filter(|(_, draft)| draft.has_copied_rows()) {
             changes.extend(self.release_transaction(id, version));

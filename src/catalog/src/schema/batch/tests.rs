@@ -17,7 +17,7 @@ fn prepare(state: &mut State, change: SchemaChange) -> Result<u64> {
 
 pub(crate) fn make(state: &mut State, change: SchemaChange) -> Result<()> {
     prepare(state, change)?;
-    if let Some(id) = state.schema.pending.as_ref().map(|pending| pending.id) {
+    if let Some(id) = state.schema.pending.first().map(|pending| pending.id) {
         apply(state, Op::SchemaCommit { id }).unwrap();
     }
     Ok(())
@@ -57,7 +57,7 @@ proptest! {
         let is_no_constraint = |name: &str| !name.contains("constraint");
         prop_assert_eq!(visible_schema(&pending, is_no_constraint), visible_schema(&before, is_no_constraint));
 
-        let id = pending.schema.pending.as_ref().unwrap().id;
+        let id = pending.schema.pending.first().unwrap().id;
         let (mut committed, mut aborted) = (pending.clone(), pending.clone());
         apply(&mut committed, Op::SchemaCommit { id }).unwrap();
         apply(&mut aborted, Op::SchemaAbort { id, reason: "late".into() }).unwrap();

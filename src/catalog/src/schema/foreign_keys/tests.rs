@@ -19,7 +19,7 @@ fn prepare(change: SchemaChange) -> Op {
 
 fn make(state: &mut State, change: SchemaChange) -> Result<(), Code> {
     apply(state, prepare(change)).map_err(|error| error.code)?;
-    if let Some(id) = state.schema.pending.as_ref().map(|pending| pending.id) {
+    if let Some(id) = state.schema.pending.first().map(|pending| pending.id) {
         apply(state, Op::SchemaCommit { id }).unwrap();
     }
     Ok(())
@@ -170,7 +170,7 @@ fn a_global_unique_constraint_follows_its_index() {
 fn an_aborted_batch_leaves_no_constraint() {
     let mut state = with_tables();
     apply(&mut state, prepare(batch([reference(0, "parent", 0)]))).unwrap();
-    let id = state.schema.pending.as_ref().unwrap().id;
+    let id = state.schema.pending.first().unwrap().id;
     apply(&mut state, Op::SchemaAbort { id, reason: "test".into() }).unwrap();
     assert!(get(&state, "parent").constraints.is_empty() && get(&state, "child").constraints.is_empty());
 }

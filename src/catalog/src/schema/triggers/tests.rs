@@ -19,7 +19,7 @@ fn prepare(change: SchemaChange) -> Op {
 
 fn make(state: &mut State, change: SchemaChange) -> Result<(), Code> {
     apply(state, prepare(change)).map_err(|error| error.code)?;
-    if let Some(id) = state.schema.pending.as_ref().map(|pending| pending.id) {
+    if let Some(id) = state.schema.pending.first().map(|pending| pending.id) {
         apply(state, Op::SchemaCommit { id }).unwrap();
     }
     assert_eq!(State::from_bytes(&state.to_bytes().unwrap(), Format::NEWEST).as_ref(), Ok(&*state));

@@ -1,4 +1,5 @@
-//! A mutex for fibers: runs one closure at a time, while other fibers wait for their turn.
+//! A mutex for fibers: runs one closure at a time, while other fibers wait for their turn. Closures that
+//! agree to it can share a turn.
 
 use crate::host::{Deadline, Event, guard};
 use model::Result;
@@ -9,6 +10,8 @@ pub struct FiberMutex {
     /// Names the work in timeout errors.
     name: &'static str,
     busy: Cell<bool>,
+    /// The number of running calls of `run_shared`.
+    sharers: Cell<usize>,
     idle: Event,
 }
 
@@ -17,25 +20,36 @@ impl FiberMutex {
     ///
     /// Errors: `Storage` when there is no memory.
     pub fn new(name: &'static str) -> Result<Rc<Self>> {
-        Ok(Rc::new(Self { name, busy: Cell::new(false), idle: Event::new()? }))
+        Ok(Rc::new(Self { name, busy: Cell::new(false), sharers: Cell::new(0), idle: Event::new()? }))
     }
 
     pub fn is_busy(&self) -> bool {
-        self.busy.get()
+        self.busy.get() || self.sharers.get() > 0
     }
 
-    /// Waits until no work is running, or until a condition holds that other work sets when it begins.
+    /// Runs `work` beside other shared work, once `may_join` holds. That is checked whenever any work ends. Calls can
+    /// be nested, because a waiting `run` holds nobody back.
     ///
-    /// Errors: `Cancelled`.
-    pub fn await_idle_or(&self, holds: impl Fn() -> bool) -> Result<()> {
-        self.idle.wait_until(Deadline::NEVER, self.name, || (!self.busy.get() || holds()).then_some(()))
+    /// Errors: as `run`.
+    pub fn run_shared<T>(
+        &self,
+        deadline: Deadline,
+        may_join: impl Fn() -> bool,
+        work: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        self.idle.wait_until(deadline, self.name, || (!self.busy.get() && may_join()).then_some(()))?;
+        self.sharers.set(self.sharers.get() + 1);
+        let result = guard::catch_panic(work);
+        self.sharers.set(self.sharers.get() - 1);
+        self.idle.notify_all();
+        result
     }
 
     /// Runs `work` when no other is running.
     ///
     /// Errors: `Timeout` and `Cancelled` before `work` began; `Internal` when it panicked; the errors of `work`.
     pub fn run<T>(&self, deadline: Deadline, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.idle.wait_until(deadline, self.name, || (!self.busy.get()).then_some(()))?;
+        self.idle.wait_until(deadline, self.name, || (!self.is_busy()).then_some(()))?;
         self.busy.set(true);
         let result = guard::catch_panic(work);
         self.busy.set(false);

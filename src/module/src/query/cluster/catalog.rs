@@ -148,8 +148,9 @@ impl ClusterAdapter {
                 (None, _, None) => schema_change::propose_and_wait(change, by, until),
             };
             let propose = || match &statement {
-                Some(statement) => statement.behind_pending_change(run),
-                None => run(),
+                // A change with locks has awaited its turn before taking them.
+                Some(statement) if locks.is_none() => statement.behind_pending_change(run),
+                _ => run(),
             };
             let (has_changed_temporary, result) = temporary::track(client.as_deref(), propose);
             // A routine goes on in its transaction, and a restart of its call would meet the change.

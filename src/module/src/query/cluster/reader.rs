@@ -30,7 +30,9 @@ const PAUSE_MAX_MS: u64 = 200;
 impl DataReader for ClusterAdapter {
     fn schema(&self) -> Arc<dyn Schema> {
         let mut schema = self.admission.schema();
-        if let Some(snapshot) = self.call.snapshot_catalog().filter(|it| it.replaces(&schema.state)) {
+        if let Some(snapshot) = self.call.snapshot_catalog()
+            && schema::current().is_some_and(|committed| snapshot.replaces(&committed.state))
+        {
             schema = Arc::new(schema.with_snapshot(snapshot));
         }
         match self.snapshot_owners().and_then(|owners| owners.applied_to(&schema.state)) {

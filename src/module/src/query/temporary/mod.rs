@@ -43,8 +43,8 @@ fn change_as_admin(
     let node = node::get()?;
     // A table that is still being created or dropped would be missed.
     let is_settled = |state: &State| {
-        let pending = state.schema.pending.as_ref();
-        pending.is_none_or(|it| !it.change.parts().iter().any(|part| temporary::is_temporary(part.object_name())))
+        let mut parts = state.schema.pending.iter().flat_map(|pending| pending.change.parts());
+        !parts.any(|part| temporary::is_temporary(part.object_name()))
     };
     node.wait_for(deadline, "another schema change to end", |state| is_settled(state).then_some(()))?;
     let state = node.state();

@@ -54,9 +54,9 @@ pub fn await_writers(table: TableId, own: TransactionId, until: Deadline) -> Res
     Ok(writers())
 }
 
-/// The uncommitted rows that the transaction of the pending step has in a table.
+/// The uncommitted rows that the transaction of a pending step has in a table of that step.
 pub fn rows_of_pending_step(state: &State, table: TableId) -> Option<SharedOverlay> {
-    let (_, id, _) = state.schema.pending_step()?;
+    let id = state.drafter_at_work_on(table)?;
     super::existing()?.participants.borrow().find(id)?.rows_of(table).cloned()
 }
 

@@ -105,7 +105,7 @@ impl World {
     pub fn create_tables_of_transactions(&mut self) -> CheckResult {
         let drafted = if self.options.has_drafts { &super::drafts::TABLES[..] } else { &[] };
         let Some(leader) = self.leader() else { return Ok(()) };
-        let Some(process) = self.process(leader).filter(|it| it.state.schema.pending.is_none()) else { return Ok(()) };
+        let Some(process) = self.process(leader).filter(|it| it.state.schema.pending.is_empty()) else { return Ok(()) };
         let mut names = drafted.iter().copied().chain([SHARDED, GLOBAL]);
         let Some(name) = names.find(|name| operable(&process.state, name).is_none()) else {
             return Ok(());

@@ -12,7 +12,7 @@ use super::messages::{self, Holder};
 use super::{Waiting, owner_of};
 use crate::host::Deadline;
 use crate::node::cancellable_change::{CancellableChange, ChangeEscort};
-use crate::node::turn::Turn;
+use crate::node::turn::{Turn, check_columns};
 use crate::node::{self, propose};
 use catalog::transactions::{Action, QueuedChange, busy_error};
 use catalog::{CasGuard, SchemaChangeId, State};
@@ -67,6 +67,7 @@ impl StatementScope {
         loop {
             self.await_turn(&turn, deadline)?;
             let state = node.state().in_database(compiled_for.database());
+            check_columns(change, compiled_for, &state)?;
             let mut plan = ChangePlan::new(&state, by, change);
             let planned = plan.clone();
             let own = self.transaction.lock_holder();
@@ -162,7 +163,7 @@ impl LockedChange<'_> {
         let id = self.statement.transaction.current_id();
         let is_free = |it: &State| {
             turn.map_or_else(
-                || it.schema.pending.is_none() || it.holder_of_commit() == Some(id),
+                || it.schema.pending.is_empty() || it.change_held_by(id).is_some(),
                 |turn| turn.has_come(it),
             )
             .then_some(())
@@ -231,7 +232,7 @@ impl ChangeEscort for LockedChange<'_> {
         if plan.span == Span::Start {
             self.unlock();
         }
-        let is_over = |state: &State| state.schema.pending.as_ref().is_none_or(|pending| pending.id != change);
+        let is_over = |state: &State| !state.schema.pending.has(change);
         let ends_within =
             |ms| node.wait_for(Deadline::after_ms(ms), "the commit", |it| is_over(it).then_some(())).is_ok();
         let check_pending = || if is_over(&node.state()) { Err(busy_error()) } else { check() };
@@ -239,7 +240,7 @@ impl ChangeEscort for LockedChange<'_> {
         while plan.span == Span::StartAndCommit && !ends_within(kept_ms) {
             self.propose(Action::HoldCommit { change, unlock_from: *from })?;
             node.wait_for(*deadline, "the schema change", |it| {
-                (it.is_held_change_built() || check_pending().is_err()).then_some(())
+                (it.is_held_change_built(change) || check_pending().is_err()).then_some(())
             })?;
             match check_pending()
                 .and_then(|()| self.lock(None, &Waiting::of_change(self.statement, *deadline), &check_pending))

@@ -9,8 +9,8 @@ use super::messages::{self, Holder, UNKNOWN_HOLDER};
 use crate::host::{Deadline, clock, fiber, guard};
 use crate::node;
 use crate::storage::transactions::deadlocks::deadlock_error;
-use catalog::State;
 use catalog::transactions::Lock;
+use catalog::{PendingChange, State};
 use model::table_lock::{LockTarget, TableLockMode};
 use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -59,21 +59,22 @@ pub fn set_wait_graph(graph: WaitGraph) {
 
 pub(super) fn list() -> Vec<TableWait> {
     let mut waits: Vec<_> = WAITS.with_borrow(|waits| waits.values().cloned().collect());
-    if let Ok(node) = node::get()
-        && let Some(holder) = owner_of_commit(&node.state())
-    {
-        for (number, waiter) in BEHIND_CHANGE.with_borrow(Clone::clone).into_iter().filter(|(_, it)| *it != holder) {
-            let wait =
-                Wait { waiter, started_us: i64::MIN, instance: node.me.name.clone(), number, blockers: vec![holder] };
+    let Ok(node) = node::get() else { return waits };
+    let state = node.state();
+    let holders: Vec<_> = state.schema.pending.iter().filter_map(|it| owner_of_commit(&state, it)).collect();
+    for (number, waiter) in BEHIND_CHANGE.with_borrow(Clone::clone) {
+        if !holders.is_empty() && !holders.contains(&waiter) {
+            let (instance, blockers) = (node.me.name.clone(), holders.clone());
+            let wait = Wait { waiter, started_us: i64::MIN, instance, number, blockers };
             waits.push(TableWait { wait, lock: None });
         }
     }
     waits
 }
 
-/// The session that must get locks before the pending schema change can end.
-fn owner_of_commit(state: &State) -> Option<Owner> {
-    state.holder_of_commit().map(|id| super::owner_of(state, id))
+/// The session that must get locks before a pending schema change can end.
+fn owner_of_commit(state: &State, change: &PendingChange) -> Option<Owner> {
+    state.holder_of_commit(change.id).map(|id| super::owner_of(state, id))
 }
 
 impl StatementScope {
@@ -151,7 +152,8 @@ impl<'s> Waiting<'s> {
 
     pub(super) fn await_locks(&self, state: &State, locks: &[Lock]) -> Result<()> {
         if locks.is_empty() {
-            return self.await_catalog(state, Vec::from_iter(owner_of_commit(state)), false);
+            let change = self.lock.get().and_then(|(target, _)| state.online_change_of(target));
+            return self.await_catalog(state, Vec::from_iter(change.and_then(|it| owner_of_commit(state, it))), false);
         }
         let blockers = locks.iter().map(|lock| super::owner_of(state, lock.holder)).collect();
         self.await_catalog(state, blockers, locks.iter().all(|lock| !lock.is_granted))

@@ -121,7 +121,7 @@ impl Process {
     fn fill_space(&self, work: &PendingTableWork) -> Result<Change> {
         let mut rows = self.store.spaces.get(&work.table.id).cloned().unwrap_or_default();
         if let Some(old) = work.replaces.filter(|_| work.rows == ExistingRowsAction::Reshard) {
-            rows.extend(self.visible_rows(self.state.schema.pending_step().map(|(_, id, _)| id), old)?);
+            rows.extend(self.visible_rows(self.state.drafter_at_work_on(old), old)?);
         }
         Ok(Change::Space(work.table.id, Some(rows)))
     }
@@ -156,13 +156,10 @@ impl World {
 impl Fiber {
     /// Does this instance's part of a schema change, and reports it. After an error the leader asks again.
     pub async fn build_spaces(&self, id: SchemaChangeId) -> Result<()> {
-        let is_due = |it: &mut Process| {
-            it.state.schema.pending.as_ref().is_some_and(|pending| pending.id == id)
-                && it.schema.as_ref().is_none_or(|report| report.id != id)
-        };
+        let is_due = |it: &mut Process| it.state.schema.pending.has(id) && !it.schema.contains_key(&id);
         let deadline_us = self.now_us() + CALL_US;
         self.wait_until(deadline_us, is_due).await?;
-        let all = self.process(|process| process.state.pending_table_work().into_owned());
+        let all = self.process(|process| process.state.table_work(id).into_owned());
         if self.process(|process| process.master_term().is_some()) {
             let is_idle = |it: &mut Process| it.has_restored_locks() && !it.transactions.has_commits_in_flight();
             self.wait_until(deadline_us, is_idle).await?;

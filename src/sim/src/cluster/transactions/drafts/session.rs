@@ -11,7 +11,7 @@ use crate::cluster::world::World;
 use crate::invariants::drafts::{Effect, Shard, check_stable};
 use crate::invariants::exclusion::{HeldLock, Lease};
 use crate::scenario::Defect;
-use catalog::transactions::{Action, DraftChange, StepRequest, busy_error, lost_error};
+use catalog::transactions::{Action, DraftChange, QueuedChange, StepRequest, busy_error, lost_error};
 use governor::instance::{LockRequest, LockStep, WeakLocks};
 use model::access::ADMIN;
 use model::table_lock::{LockTarget, TableLockMode};
@@ -231,7 +231,8 @@ impl<'f> Session<'f> {
             self.take_lock(table, mode).await?;
         }
         let deadline_us = fiber.now_us() + STEP_US;
-        fiber.wait_until(deadline_us, |process| process.state.schema.pending.is_none()).await?;
+        let queued = QueuedChange::Step { id: self.id, request: &request };
+        fiber.wait_until(deadline_us, |process| process.state.has_turn(queued)).await?;
         let index = self.propose(Action::Stage(Box::new(request))).await?;
         if let Some(pending) = fiber.process(|process| process.state.schema.prepared.get(&index).copied()) {
             let outcome = |process: &mut Process| process.state.schema.finished.get(&pending).cloned();

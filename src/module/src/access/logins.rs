@@ -86,7 +86,7 @@ fn sync_users(node: &Node) -> Result<()> {
         WRITTEN.set(Some(wanted));
         Ok(())
     };
-    crate::schema::claims::beside_builds(node, || true, write)?;
+    node.beside_builds(|| true, write)?;
     node.storage_changed.notify_all();
     Ok(())
 }

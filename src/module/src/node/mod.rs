@@ -259,6 +259,11 @@ impl Node {
             deadline.min(self.raft.leader_wait_deadline()),
         )
     }
+
+    /// Changes parts of Tarantool's schema that no build has claimed, once `may_run` has held.
+    pub fn beside_builds<T>(&self, may_run: impl Fn() -> bool, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.schema_work.run_shared(Deadline::NEVER, may_run, || self.reconciliation.run(Deadline::NEVER, work))
+    }
 }
 
 /// Calls an RPC over a pool's connection.

@@ -79,8 +79,3 @@ pub(super) fn spaces_to_skip(node: &Node) -> Option<BTreeSet<TableId>> {
         active.map(|(space, claim)| can_skip(*space, claim).then_some(*space)).collect()
     })
 }
-
-/// Runs work that leaves the claimed spaces alone, once `may_run` holds. That may have changed when the work begins.
-pub fn beside_builds<T>(node: &Node, may_run: impl Fn() -> bool, work: impl FnOnce() -> Result<T>) -> Result<T> {
-    node.schema_work.run_shared(Deadline::NEVER, may_run, || node.reconciliation.run(Deadline::NEVER, work))
-}

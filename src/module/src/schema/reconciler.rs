@@ -61,7 +61,7 @@ pub fn reconcile(node: &Node) -> Result<()> {
     }
     let may_run = || due_version(node).is_none() || claims::spaces_to_skip(node).is_some();
     let pass = || claims::spaces_to_skip(node).map(|skipped| run_pass(node, &skipped)).transpose();
-    while claims::beside_builds(node, may_run, pass)?.is_none() && due_version(node).is_some() {}
+    while node.beside_builds(may_run, pass)?.is_none() && due_version(node).is_some() {}
     Ok(())
 }
 

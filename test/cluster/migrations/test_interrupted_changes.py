@@ -166,7 +166,7 @@ def moving(cluster):
         survivor.call("set_setting", "move_buckets_max", 100)
         # Balancing does not start for a small difference, so the shares may stay unequal.
         wait_until(
-            lambda: abs(share() - before) <= before / 10 and not survivor.status()["work"], "the end of the moves"
+            lambda: abs(share() - before) <= before / 10 and not survivor.status()["moves"], "the end of the moves"
         )
 
 

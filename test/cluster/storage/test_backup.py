@@ -1,5 +1,7 @@
 """`picodata.backup`: backups of running instances start as a separate cluster at other addresses."""
 
+import time
+
 import pytest
 
 from harness import wait_until
@@ -80,3 +82,16 @@ def test_an_invalid_backup_folder_is_refused(factory, tmp_path):
     result = instance.call("backup", str(tmp_path / "Sicherung vom 1. März"))
     assert result["bytes"] > 0
     wait_until(lambda: instance.eval("return box.backup.start() ~= nil, box.backup.stop()")[0], "free files")
+
+
+def test_a_copy_does_not_start_beside_an_original_that_stalls(factory, tmp_path):
+    cluster = factory.cluster(2, replication_factor=2).start()
+    cluster[0].call("set_setting", "balance", False)
+    cluster[0].call("backup", str(tmp_path / "b" / cluster[0].name))
+    cluster[0].pause()
+    copy = restored(factory, cluster, tmp_path / "b")[0].start()
+    wait_until(lambda: "set 'listen'" in copy.log(), "the end of the recovery")
+    time.sleep(1)  # The length of the stall.
+    cluster[0].resume()
+    assert copy.exit_code() == 1
+    assert f'instance "{copy.name}" runs at' in copy.log()

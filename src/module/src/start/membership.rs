@@ -17,6 +17,8 @@ use std::collections::BTreeSet;
 /// return fewer values; the oldest returns only a boolean.
 pub const MEMBERSHIP_RPC: &str = "picodata.peer.standing";
 const TIMEOUT_MS: u64 = 500;
+/// The wait for the address that this instance had before. Only its answer reveals a copy, so a stall must not hide it.
+const FORMER_ADDRESS_TIMEOUT_MS: u64 = 5_000;
 
 /// Checks that this instance is still a member, before Raft starts on existing data. Fails if any member knows that it
 /// was expelled, declared lost or replaced, because several such instances could form a stale majority. Also fails if
@@ -31,7 +33,7 @@ pub fn check_still_member(config: &Config, me: &LocalIdentity, state: &State) ->
     let others: Vec<&Instance> = others.filter(|other| other.state != InstanceState::Expelled).collect();
     let known = others.iter().filter_map(|other| other.address.parse().ok()).chain(config.peers.iter().cloned());
     let before = state.topology.instances.get(&me.name).and_then(|record| record.address.parse().ok());
-    let known = known.chain(before);
+    let known = known.chain(before.clone());
     let addresses: BTreeSet<Address> = known.filter(|address| *address != config.advertise).collect();
     let pool = Pool::new()?;
     let mut args = Vec::new();
@@ -40,12 +42,13 @@ pub fn check_still_member(config: &Config, me: &LocalIdentity, state: &State) ->
     write_str(&mut args, &me.uuid);
     write_bool(&mut args, true);
     write_str(&mut args, &me.cluster_id);
-    let deadline = Deadline::after_ms(TIMEOUT_MS);
     let tasks: Vec<Task<MembershipStatus>> = addresses
         .iter()
         .cloned()
         .map(|address| {
             let (pool, args) = (pool.clone(), args.clone());
+            let is_former = before.as_ref() == Some(&address);
+            let deadline = Deadline::after_ms(if is_former { FORMER_ADDRESS_TIMEOUT_MS } else { TIMEOUT_MS });
             let task = move || {
                 let answer = node::call(&pool, &address, MEMBERSHIP_RPC, &args, deadline).ok();
                 answer.and_then(|bytes| MembershipStatus::read(&bytes, address).ok()).unwrap_or_default()

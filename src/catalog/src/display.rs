@@ -81,7 +81,6 @@ fn describe(change: &SchemaChange) -> String {
         }
         SchemaChange::CreateView { view, .. } => format!("create view {}", view.name),
         SchemaChange::RenameView { view, to } => format!("rename view {view} to {to}"),
-        SchemaChange::Readers { relation, .. } => format!("update the views of {relation}"),
         SchemaChange::DropView { view, .. } => format!("drop view {view}"),
         SchemaChange::CreateSequence { name, .. } => format!("create sequence {name}"),
         SchemaChange::Sequence(change) => describe_sequence_change(change),

@@ -467,7 +467,6 @@ impl State {
             | SchemaChange::DropIndex { table: name, .. }
             | SchemaChange::AlterTable { table: name, .. }
             | SchemaChange::RenameView { view: name, .. }
-            | SchemaChange::Readers { relation: name, .. }
             | SchemaChange::DropView { view: name, .. } => table(name),
             // The changes of a batch are authorized one by one, so the batch itself needs no privilege.
             SchemaChange::Batch { .. } => return Ok(()),

@@ -31,4 +31,3 @@ mod signature;
 mod time_zones;
 pub(super) mod triggers;
 mod user_types;
-pub(crate) mod view_readers;

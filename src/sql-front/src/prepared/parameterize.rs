@@ -44,8 +44,6 @@ const PLAIN_FUNCTIONS: [&str; 16] = [
 enum Place {
     /// The value is only stored in a column, whatever its type.
     Stored,
-    /// Like `Stored`, except that an instant is first converted in the session's time zone.
-    StoredInZone,
     Scalar,
     /// An operand of `||`.
     Concatenated,
@@ -57,23 +55,15 @@ enum Place {
     Other,
 }
 
-const PLACES: [Place; 8] = [
-    Place::Stored,
-    Place::StoredInZone,
-    Place::Scalar,
-    Place::Concatenated,
-    Place::Number,
-    Place::Integer,
-    Place::Array,
-    Place::Other,
-];
+const PLACES: [Place; 7] =
+    [Place::Stored, Place::Scalar, Place::Concatenated, Place::Number, Place::Integer, Place::Array, Place::Other];
 
 impl Place {
     fn accepts(self, value: &Value) -> bool {
         match (self, value) {
             (Place::Array, Value::Array(_)) => ParameterType::of(value).is_some(),
             (Place::Array | Place::Other, _) | (_, Value::Array(_)) => false,
-            (Place::Stored | Place::StoredInZone, _) | (_, Value::Integer(_)) => true,
+            (Place::Stored, _) | (_, Value::Integer(_)) => true,
             (Place::Scalar | Place::Concatenated, value) => ParameterType::of(value).is_some(),
             (Place::Number, value) => matches!(value, Value::Decimal(_) | Value::Double(_)),
             (Place::Integer, _) => false,
@@ -109,11 +99,7 @@ impl Usage {
     }
 
     fn placeholder_type(self, value: &Value) -> Option<ParameterType> {
-        let is_typed = self.places().any(|place| match place {
-            Place::Stored => false,
-            Place::StoredInZone => matches!(value, Value::TimestampTz(_)),
-            _ => place.accepts(value),
-        });
+        let is_typed = self.places().any(|place| place != Place::Stored && place.accepts(value));
         let mut ty = is_typed.then(|| ParameterType::of(value))??;
         if let (ParameterType::Text { is_plain_operand, .. }, Value::Text(text)) = (&mut ty, value) {
             *is_plain_operand = self.places().any(|place| place == Place::Concatenated) && !model::json::is_json(text);
@@ -124,13 +110,13 @@ impl Usage {
 
 /// Replaces arguments with new placeholders where that is safe. The parameters that remain must still be substituted.
 /// Returns the new placeholders' types, and the usage of each argument but the current times. With `keeps_values`,
-/// nothing is replaced. The values that SET assigns to the columns `converted` are not only stored; None means UTC.
+/// nothing is replaced. The values that SET assigns to the columns `converted` are not only stored.
 pub(super) fn parameterize(
     statement: &mut Statement,
     text: &NormalizedText<'_>,
     arguments: &[Value],
     keeps_values: bool,
-    converted: Option<&[String]>,
+    converted: &[String],
     indexed: &IndexedExpressions,
 ) -> Result<(Parameters, Vec<Usage>)> {
     let arguments = &arguments[..arguments.len().saturating_sub(TIME_ARGUMENTS)];
@@ -186,7 +172,7 @@ struct Parameterizer<'a> {
     /// The literals that must stay, because the planner matches their expressions with others in the same query.
     pinned: HashSet<Location>,
     keeps_values: bool,
-    converted: Option<&'a [String]>,
+    converted: &'a [String],
     indexed: &'a IndexedExpressions,
     /// The depth within an expression that keeps its values for the sake of an index; 0 outside.
     indexed_depth: usize,
@@ -228,9 +214,7 @@ impl Parameterizer<'_> {
 
     fn assignments(&mut self, assignments: &mut [Assignment]) -> Result<()> {
         assignments.iter_mut().try_for_each(|(column, value)| {
-            let in_zone =
-                |names: &[String]| if names.contains(&column.text) { Place::Scalar } else { Place::StoredInZone };
-            self.stored(value, self.converted.map_or(Place::Stored, in_zone))
+            self.stored(value, if self.converted.contains(&column.text) { Place::Scalar } else { Place::Stored })
         })
     }
 
@@ -253,7 +237,7 @@ impl Parameterizer<'_> {
     /// whether it did.
     fn replace(&mut self, expr: &mut Expr, place: Place) -> bool {
         let (value, is_negated) = match &mut *expr {
-            Expr::Nested(inner) if matches!(place, Place::Stored | Place::StoredInZone) => {
+            Expr::Nested(inner) if place == Place::Stored => {
                 let is_replaced = self.replace(inner, place);
                 if is_replaced {
                     *expr = (**inner).clone();

@@ -8,7 +8,7 @@ with all their columns, so that rows which tie cannot be told apart.
 import re
 from dataclasses import dataclass
 
-from expressions import COMPARISON, COMPARISONS, IS, KINDS, NOT, OR, RANGE, TYPES, Expressions, Term, infix
+from nested_expressions import COMPARISON, COMPARISONS, IS, KINDS, NOT, OR, RANGE, TYPES, Expressions, Term, infix
 
 DEPTH_MAX = 3
 # Name, kind, type, values. They are few, so that groups and ties are many.

@@ -81,6 +81,7 @@ fn describe(change: &SchemaChange) -> String {
         }
         SchemaChange::CreateView { view, .. } => format!("create view {}", view.name),
         SchemaChange::RenameView { view, to } => format!("rename view {view} to {to}"),
+        SchemaChange::Readers { relation, .. } => format!("update the views of {relation}"),
         SchemaChange::DropView { view, .. } => format!("drop view {view}"),
         SchemaChange::CreateSequence { name, .. } => format!("create sequence {name}"),
         SchemaChange::Sequence(change) => describe_sequence_change(change),

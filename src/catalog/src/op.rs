@@ -316,6 +316,7 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.needs_format_19() => FORMAT_19,
             Op::SchemaPrepare { change, .. } if change.needs_format_18() => FORMAT_WITH_DRAFTS,
             Op::SchemaPrepare { change, .. } if change.records_rules() => FORMAT_17,
             Op::SchemaPrepare { change, .. } if change.creates_ordered_sequence() => FORMAT_17,

@@ -59,6 +59,7 @@ pub mod types;
 pub mod user_type;
 pub mod validation;
 pub mod value;
+pub mod view_readers;
 pub mod violated_key;
 
 pub use access::{AccessChange, AuditScope, PasswordVerifier, PrivilegeTarget, RequiredRights, Rights, RoleId};

@@ -19,6 +19,7 @@ use crate::trigger::TriggerChange;
 use crate::types::{ColumnType, TypeSpelling};
 use crate::user_type::TypeChange;
 use crate::value::Value;
+use crate::view_readers::ReadersChange;
 use serde::{Deserialize, Serialize};
 
 /// The maximum nesting depth of views.
@@ -110,6 +111,11 @@ pub enum SchemaChange {
     },
     /// Never part of a batch or a draft. Since format 18.
     Database(DatabaseChange),
+    /// Only part of a batch. Since format 19.
+    Readers {
+        relation: String,
+        change: ReadersChange,
+    },
 }
 
 /// One change of a table's definition.
@@ -268,6 +274,7 @@ impl SchemaChange {
             | SchemaChange::Truncate { table }
             | SchemaChange::AlterTable { table, .. } => table,
             SchemaChange::DropView { view, .. } | SchemaChange::RenameView { view, .. } => view,
+            SchemaChange::Readers { relation, .. } => relation,
             SchemaChange::Sequence(change) => change.object_name(),
             SchemaChange::Type(change) => change.name(),
             SchemaChange::Database(change) => change.name(),
@@ -375,6 +382,7 @@ impl SchemaChange {
             SchemaChange::CreateView { .. }
             | SchemaChange::DropView { .. }
             | SchemaChange::RenameView { .. }
+            | SchemaChange::Readers { .. }
             | SchemaChange::CreateSequence { .. }
             | SchemaChange::Sequence(_)
             | SchemaChange::Namespace(_)

@@ -1,4 +1,4 @@
-//! Finds the schema changes that builds before the formats 11, 13, 14, 17 and 18 cannot read or enforce.
+//! Finds the schema changes that builds before the formats 11, 13, 14, 17, 18 and 19 cannot read or enforce.
 
 use crate::comment::{CommentTarget, ObjectPart};
 use crate::namespace::NamespaceChange;
@@ -73,6 +73,11 @@ impl SchemaChange {
             | Self::Type(TypeChange::Alter { alteration: TypeAlteration::RenameUsedLabel(_), .. }) => true,
             _ => false,
         })
+    }
+
+    /// Whether a part of this batch needs format 19.
+    pub fn needs_format_19(&self) -> bool {
+        self.parts().iter().any(|part| matches!(part, Self::Readers { .. }))
     }
 
     /// The change for a cluster below format 14, whose catalog shows the value of a constant default.

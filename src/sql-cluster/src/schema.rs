@@ -212,6 +212,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn supports_format_17(&self) -> bool {
         false
     }
+    /// Whether a relation can be renamed, or lose columns, while views read it.
+    fn supports_format_19(&self) -> bool {
+        false
+    }
     /// When the caller's queries shuffle rows between replicasets. Never, until all instances can.
     fn shuffle_choice(&self) -> ShuffleChoice {
         ShuffleChoice::Never

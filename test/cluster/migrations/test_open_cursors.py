@@ -34,6 +34,5 @@ def test_refusals_are_those_of_postgresql(sessions, server):
         theirs.execute("CREATE TABLE t (id INT PRIMARY KEY, v INT); CREATE TABLE u (id INT PRIMARY KEY, v INT)")
         for cursor, change in itertools.product(CURSORS, CHANGES):
             text = f"BEGIN; {cursor}; {change}"
-            # Here a view forbids that rename by itself.
-            expected = "2BP01" if "VIEW" in cursor and "RENAME" in change else outcome(theirs, text)
+            expected = outcome(theirs, text)
             assert outcome(sessions[0], text) == expected, text

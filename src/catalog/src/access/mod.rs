@@ -467,6 +467,7 @@ impl State {
             | SchemaChange::DropIndex { table: name, .. }
             | SchemaChange::AlterTable { table: name, .. }
             | SchemaChange::RenameView { view: name, .. }
+            | SchemaChange::Readers { relation: name, .. }
             | SchemaChange::DropView { view: name, .. } => table(name),
             // The changes of a batch are authorized one by one, so the batch itself needs no privilege.
             SchemaChange::Batch { .. } => return Ok(()),

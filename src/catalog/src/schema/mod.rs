@@ -401,6 +401,9 @@ impl State {
                 self.schema.check_view_droppable(view, *cascade).map(|()| (change.clone(), 0))
             }
             SchemaChange::RenameView { view, to } => self.check_view_rename(view, to).map(|()| (change.clone(), 0)),
+            SchemaChange::Readers { relation, change: part } => {
+                self.schema.check_readers(relation, part).map(|()| (change.clone(), 0))
+            }
             SchemaChange::CreateSequence { name, sequence } => {
                 self.check_new_name(name)?;
                 sequence.validate()?;
@@ -604,6 +607,7 @@ impl State {
                 sequences.create(sequence);
                 sequences.named.insert(name.clone(), sequence.id);
             }
+            SchemaChange::Readers { relation, change } => schema.change_readers(relation, change, version),
             SchemaChange::DropSequence { name } => stopped.extend(self.sequences.named.get(name)),
             SchemaChange::CreateRoutine { .. }
             | SchemaChange::RenameRoutine { .. }

@@ -1,10 +1,12 @@
-//! Views and their dependencies: an object that a view reads cannot be dropped or lose columns.
+//! Views and their dependencies: an object that a view reads cannot be dropped, and changes only while the view is
+//! detached from it (`model::view_readers`).
 
 use crate::access::Object;
 use crate::schema::Schema;
 use crate::shared::Shared;
 use crate::state::State;
 use model::schema::VIEW_DEPTH_MAX;
+use model::view_readers::{ReadersChange, ViewQuery};
 use model::{Code, Error, Result, View};
 use std::collections::BTreeSet;
 
@@ -63,6 +65,41 @@ impl Schema {
         let Some(reader) = self.readers(name).next() else { return Ok(()) };
         let message = format!("{what}: view \"{reader}\" reads it");
         Err(Error::new(Code::InUse, message).with_hint(hint))
+    }
+
+    /// Errors: `SchemaChanged` unless the relation has the readers for which the change was compiled.
+    pub(super) fn check_readers(&self, relation: &str, change: &ReadersChange) -> Result<()> {
+        let is_current = match change {
+            ReadersChange::Detach(listed) => {
+                let present = self.readers(relation).map(|name| (name, self.views[name].fingerprint()));
+                listed.iter().map(|(name, it)| (name.as_str(), *it)).collect::<BTreeSet<_>>() == present.collect()
+            }
+            ReadersChange::Attach(listed) => listed.iter().all(|(name, _)| self.views.contains_key(name)),
+        };
+        if is_current && (self.tables.contains_key(relation) || self.views.contains_key(relation)) {
+            return Ok(());
+        }
+        Err(Error::new(Code::SchemaChanged, format!("the views of \"{relation}\" were changed meanwhile")))
+    }
+
+    pub(super) fn change_readers(&mut self, relation: &str, change: &ReadersChange, version: u64) {
+        match change {
+            ReadersChange::Detach(listed) => {
+                for (name, _) in listed {
+                    self.views.get_mut(name).into_iter().for_each(|it| it.make_mut().uses.retain(|it| it != relation));
+                }
+            }
+            ReadersChange::Attach(listed) => {
+                for (name, query) in listed {
+                    let Some(view) = self.views.get_mut(name).map(Shared::make_mut) else { continue };
+                    view.uses.push(relation.to_owned());
+                    view.uses.sort();
+                    if let Some(ViewQuery { text, columns }) = query.clone() {
+                        (view.text, view.columns, view.version) = (text, columns, version);
+                    }
+                }
+            }
+        }
     }
 
     /// The nesting depth of views at `name` (0 for a table); None if it exceeds `depth_max`.

@@ -234,6 +234,10 @@ impl Schema for CatalogSchema {
         catalog::transactions::is_draft_version(self.state.schema.version)
     }
 
+    fn supports_format_19(&self) -> bool {
+        self.state.format >= catalog::op::FORMAT_19
+    }
+
     fn supports_table_locks(&self) -> bool {
         self.state.format >= catalog::op::FORMAT_WITH_DRAFTS
     }

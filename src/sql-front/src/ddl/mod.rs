@@ -31,3 +31,4 @@ mod signature;
 mod time_zones;
 pub(super) mod triggers;
 mod user_types;
+pub(crate) mod view_readers;

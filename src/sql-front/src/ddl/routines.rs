@@ -18,7 +18,7 @@ use model::{Code, Error, PrivilegeTarget, Result, SchemaChange, sqlstate};
 use postgres::variables::Variables;
 use sql_cluster::Schema;
 use sql_cluster::rules::Rules;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Fills in the parts of a parsed routine that depend on the schema and on the session, and its name in the catalog.
@@ -233,14 +233,6 @@ pub(super) fn drop_table_with_functions(table: String, schema: &dyn Schema) -> S
 fn drop_callers(functions: &[String], schema: &dyn Schema) -> Vec<SchemaChange> {
     let views = schema.views();
     let callers = views.iter().filter(|view| view.calls.iter().any(|called| functions.contains(called)));
-    let callers: Vec<&String> = callers.map(|view| &view.name).collect();
-    // A caller that reads another one is dropped with that.
-    let (mut readers, mut left) = (BTreeSet::new(), callers.clone());
-    while let Some(read) = left.pop() {
-        let reading = views.iter().filter(|view| view.uses.contains(read)).map(|view| &view.name);
-        left.extend(reading.filter(|name| readers.insert(*name)));
-    }
-    let views = callers.into_iter().filter(|name| !readers.contains(name));
-    let views = views.map(|name| SchemaChange::DropView { view: name.clone(), cascade: true });
-    views.chain(functions.iter().flat_map(|function| drop_triggers_calling(function, schema))).collect()
+    let (drops, _) = super::view_readers::drop_views(callers.map(|view| &view.name).collect(), &views);
+    drops.into_iter().chain(functions.iter().flat_map(|function| drop_triggers_calling(function, schema))).collect()
 }

@@ -6,12 +6,13 @@ use crate::ddl::time_zones::{check_domains_of_global_tables, check_no_named_zone
 use crate::ddl::triggers::{conditions_after_column_rename, table_of_triggers, trigger_alteration};
 use crate::ddl::{
     comments, constraint_names, constraints, convert, dependents, extensions, generated_columns, if_exists, indexes,
-    namespaces, new_column, older_formats, primary_keys, routines, sequences, user_types,
+    namespaces, new_column, older_formats, primary_keys, routines, sequences, user_types, view_readers,
 };
 use crate::names::NameResolver;
 use crate::parse::ddl::column::text_of_computation;
 use crate::parse::ddl::{check_text, default_check_constraint_name};
 use crate::program::{AllowedSteps, columns_of, times};
+use crate::queries::QueryEngine;
 use crate::statement::{DefaultDraft, SchemaAction, TableAlterationDraft};
 use model::sequence_change::SequenceChange;
 use model::types::TypeSpelling;
@@ -32,6 +33,8 @@ pub(crate) struct Context {
     pub original: Option<Arc<dyn Schema>>,
     /// The time of the statement, if it has several actions.
     pub now_us: Option<i64>,
+    /// Without it, the catalog refuses to rename a relation that views read, or to drop or convert its columns.
+    pub engine: Option<Arc<dyn QueryEngine>>,
 }
 
 /// Executes an action, and returns its change; None if IF EXISTS or IF NOT EXISTS skipped it.
@@ -47,6 +50,7 @@ pub(crate) async fn run(
     let schema = cluster.schema();
     let names = NameResolver { schema: &*schema, text };
     let fill = FillInputs { now_us: context.now_us.unwrap_or_else(|| schema.now_us()), cluster: &**cluster };
+    let engine = context.engine.clone();
     let checked = change(action, context, fill, names).and_then(|change| {
         check_session_zone(action, &change, names)?;
         change.parts().iter().try_for_each(|part| check_domains_of_global_tables(part, names.schema))?;
@@ -61,7 +65,18 @@ pub(crate) async fn run(
     super::fallback_rules::warn(&change, &*schema, &**cluster);
     sequences::restrict_ordering(&mut change, &*schema);
     let change = if schema.supports_format_14() { change } else { change.without_default_texts() };
-    match cluster.change_schema(change.clone(), deadline).await {
+    let cascade = matches!(action, SchemaAction::AlterTable { alteration, .. }
+        if matches!(**alteration, TableAlterationDraft::DropColumn { cascade: true, .. }));
+    let whole = match &engine {
+        Some(engine) => view_readers::with_readers(change.clone(), cascade, &schema, &**engine)?,
+        None => change.clone(),
+    };
+    match cluster.change_schema(whole.clone(), deadline).await {
+        Err(error)
+            if error.code == Code::InUse && engine.is_some() && view_readers::is_outdated(&whole, &**cluster) =>
+        {
+            Err(Error::new(Code::SchemaChanged, error.message))
+        }
         Err(error) if if_exists::is_skipped_after_refusal(action, &change, error.code, &*schema) => Ok(None),
         result => result.map(|()| Some(change)),
     }

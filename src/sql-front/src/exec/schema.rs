@@ -2,9 +2,9 @@
 
 use crate::ddl::constraints::drop_references;
 use crate::ddl::draft::DdlRecorder;
-use crate::ddl::format_10;
 use crate::ddl::routines::complete_definition;
 use crate::ddl::schema_change::{self, Context};
+use crate::ddl::{format_10, view_readers};
 use crate::exec::numbered_columns::adds_numbered_column;
 use crate::exec::triggers::{check_truncation_fires_none, is_truncation_with_triggers};
 use crate::exec::{Execution, StatementContext, may_be_stale_catalog};
@@ -62,7 +62,7 @@ impl Execution<'_> {
             [action] if may_request_validation(action) => {
                 self.context.began_writing.fetch_or(!only_validates(action), Ordering::Relaxed);
                 if let Some(change) =
-                    schema_change::run(action, Context::default(), self.text, self.cluster, deadline).await?
+                    schema_change::run(action, self.ddl_context(), self.text, self.cluster, deadline).await?
                 {
                     self.validate_constraints(&change, deadline).await?;
                 }
@@ -97,6 +97,9 @@ impl Execution<'_> {
             // The dry run accepted these names, so the schema has changed since. A retry evaluates IF EXISTS again.
             code if code == Code::AlreadyExists || code != Code::AccessDenied && may_be_stale_catalog(code) => {
                 Error { code: Code::SchemaChanged, ..error }
+            }
+            Code::InUse if view_readers::is_outdated(&batch, &**self.cluster) => {
+                Error::new(Code::SchemaChanged, error.message)
             }
             _ => error,
         })?;
@@ -138,10 +141,10 @@ impl Execution<'_> {
                 && let TableAlterationDraft::SetType { actions_before, .. } = **alteration
             {
                 let original = schemas.iter().nth_back(actions_before).cloned();
-                let context = Context { original, ..Context::default() };
+                let context = Context { original, ..self.ddl_context() };
                 schema_change::run(action, context, self.text, &cluster, deadline).await?;
             } else if adds_computed_default(action) {
-                let context = Context { now_us, ..Context::default() };
+                let context = Context { now_us, ..self.ddl_context() };
                 schema_change::run(action, context, self.text, &cluster, deadline).await?;
             } else {
                 drafting.action(action, deadline).await?;
@@ -208,8 +211,12 @@ impl Execution<'_> {
         deadline: Instant,
     ) -> Result<u64> {
         self.context.began_writing.store(true, Ordering::Relaxed);
-        schema_change::run(action, Context { view, ..Context::default() }, self.text, self.cluster, deadline).await?;
+        schema_change::run(action, Context { view, ..self.ddl_context() }, self.text, self.cluster, deadline).await?;
         Ok(0)
+    }
+
+    fn ddl_context(&self) -> Context {
+        Context { engine: Some(Arc::clone(&self.executor.engine)), ..Context::default() }
     }
 
     /// Builds the definition for CREATE VIEW. The engine plans the query to find its columns, without reading any rows.

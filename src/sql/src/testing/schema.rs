@@ -70,6 +70,10 @@ impl Schema for MemorySchema {
         self.state.format >= ::catalog::op::FORMAT_14
     }
 
+    fn supports_format_19(&self) -> bool {
+        self.state.format >= ::catalog::op::FORMAT_19
+    }
+
     fn supports_format_17(&self) -> bool {
         self.state.format >= ::catalog::op::FORMAT_17
     }

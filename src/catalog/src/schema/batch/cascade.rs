@@ -15,15 +15,19 @@ impl State {
             |used: &str| later.iter().any(|it| matches!(it, SchemaChange::DropTable { table, .. } if table == used));
         let drops_routine =
             |called: &String| later.iter().any(|it| matches!(it, SchemaChange::DropRoutine { name } if name == called));
+        let detaches_readers = |used: &String| {
+            later.iter().any(|it| matches!(it, SchemaChange::Readers { relation, .. } if relation == used))
+        };
         let schema = &self.schema;
         match change {
             _ if self.format < FORMAT_17 => false,
             SchemaChange::DropRoutine { name } => schema.routines.get(name).is_some_and(|routine| {
                 routine.row_types().any(drops_table) || routine.depends_on.iter().any(drops_routine)
             }),
-            SchemaChange::DropView { view, .. } => {
-                schema.views.get(view).is_some_and(|view| view.calls.iter().any(drops_routine))
-            }
+            SchemaChange::DropView { view, .. } => schema
+                .views
+                .get(view)
+                .is_some_and(|view| view.calls.iter().any(drops_routine) || view.uses.iter().any(detaches_readers)),
             SchemaChange::AlterTable {
                 table, alteration: Alteration::Trigger(TriggerChange::Drop { name }), ..
             } => {

@@ -214,3 +214,28 @@ def test_definitions_that_name_their_zone_are_accepted(both):
         "ALTER TABLE defined ALTER local TYPE TIMESTAMPTZ USING local AT TIME ZONE 'UTC'",
     )
     both.compare(["SELECT at, local FROM defined"])
+
+
+@pytest.mark.parametrize("zone", ["America/New_York", "Etc/GMT-12"])
+def test_a_constant_default_has_the_time_of_day_of_its_session(conn, zone):
+    instant = "'2023-01-01 03:14+05:30'::timestamptz"
+    clock, day = f"{instant}::time::text", f"date_trunc('day', {instant})"
+    conn.execute(f"SET TIME ZONE '{zone}'")
+    conn.execute(f"CREATE TEMP TABLE folded (clock TEXT DEFAULT {clock}, day TIMESTAMPTZ DEFAULT {day})")
+    inserted = conn.execute("INSERT INTO folded DEFAULT VALUES RETURNING *").fetchall()
+    assert inserted == conn.execute(f"SELECT {clock}, {day}").fetchall()
+
+
+def test_a_cached_update_converts_an_instant_in_the_zone(both):
+    both.run(
+        "SET TIME ZONE 'America/New_York'",
+        """DO $$ DECLARE t TIMESTAMPTZ := '2024-07-01 01:00Z';
+            BEGIN
+                FOR n IN 101..103 LOOP
+                    INSERT INTO written (id) VALUES (n);
+                    UPDATE written SET local = t, note = (t) WHERE id = n;
+                    t := t + INTERVAL '100 days';
+                END LOOP;
+            END $$""",
+    )
+    both.compare(["SELECT * FROM written WHERE id > 100 ORDER BY id"])

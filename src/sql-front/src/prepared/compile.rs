@@ -62,13 +62,13 @@ impl Compiled {
             });
         }
         let needs = required_rights(&statement, &**schema);
-        let converted = columns_converted_in_zone(&statement, &**schema);
+        let converted = (!schema.time_zone().is_utc()).then(|| columns_converted_in_zone(&statement, &**schema));
         let indexed = IndexedExpressions::new(needs.as_deref().unwrap_or_default(), &**schema);
         let context = PlanningContext { arguments, statistics: &|table| schema.statistics(table), counts_rows };
         let attempt = |keeps_values| -> Result<Self> {
             let mut statement = statement.clone();
             let (parameters, usages) =
-                parameterize(&mut statement, text, arguments, keeps_values, &converted, &indexed)?;
+                parameterize(&mut statement, text, arguments, keeps_values, converted.as_deref(), &indexed)?;
             let compile = || {
                 if overloads::names_overloaded_routine(needs.as_deref().unwrap_or_default(), &**schema) {
                     return Err(unsupported("it calls an overloaded function"));
@@ -90,10 +90,9 @@ impl Compiled {
     }
 }
 
-/// The names of the columns of a statement's table that read strings in the session's time zone, unless that is UTC.
+/// The names of the columns of a statement's table that read strings in the session's time zone.
 fn columns_converted_in_zone(statement: &Statement, schema: &dyn Schema) -> Vec<String> {
     let table = match statement {
-        _ if schema.time_zone().is_utc() => None,
         Statement::Insert(insert) => schema.table(&insert.table.text),
         Statement::Update(update) => schema.table(&update.table.text),
         _ => None,

@@ -44,6 +44,8 @@ const PLAIN_FUNCTIONS: [&str; 16] = [
 enum Place {
     /// The value is only stored in a column, whatever its type.
     Stored,
+    /// Like `Stored`, except that an instant is first converted in the session's time zone.
+    StoredInZone,
     Scalar,
     /// An operand of `||`.
     Concatenated,
@@ -55,15 +57,23 @@ enum Place {
     Other,
 }
 
-const PLACES: [Place; 7] =
-    [Place::Stored, Place::Scalar, Place::Concatenated, Place::Number, Place::Integer, Place::Array, Place::Other];
+const PLACES: [Place; 8] = [
+    Place::Stored,
+    Place::StoredInZone,
+    Place::Scalar,
+    Place::Concatenated,
+    Place::Number,
+    Place::Integer,
+    Place::Array,
+    Place::Other,
+];
 
 impl Place {
     fn accepts(self, value: &Value) -> bool {
         match (self, value) {
             (Place::Array, Value::Array(_)) => ParameterType::of(value).is_some(),
             (Place::Array | Place::Other, _) | (_, Value::Array(_)) => false,
-            (Place::Stored, _) | (_, Value::Integer(_)) => true,
+            (Place::Stored | Place::StoredInZone, _) | (_, Value::Integer(_)) => true,
             (Place::Scalar | Place::Concatenated, value) => ParameterType::of(value).is_some(),
             (Place::Number, value) => matches!(value, Value::Decimal(_) | Value::Double(_)),
             (Place::Integer, _) => false,
@@ -99,7 +109,11 @@ impl Usage {
     }
 
     fn placeholder_type(self, value: &Value) -> Option<ParameterType> {
-        let is_typed = self.places().any(|place| place != Place::Stored && place.accepts(value));
+        let is_typed = self.places().any(|place| match place {
+            Place::Stored => false,
+            Place::StoredInZone => matches!(value, Value::TimestampTz(_)),
+            _ => place.accepts(value),
+        });
         let mut ty = is_typed.then(|| ParameterType::of(value))??;
         if let (ParameterType::Text { is_plain_operand, .. }, Value::Text(text)) = (&mut ty, value) {
             *is_plain_operand = self.places().any(|place| place == Place::Concatenated) && !model::json::is_json(text);
@@ -110,13 +124,13 @@ impl Usage {
 
 /// Replaces arguments with new placeholders where that is safe. The parameters that remain must still be substituted.
 /// Returns the new placeholders' types, and the usage of each argument but the current times. With `keeps_values`,
-/// nothing is replaced. The values that SET assigns to the columns `converted` are not only stored.
+/// nothing is replaced. The values that SET assigns to the columns `converted` are not only stored; None means UTC.
 pub(super) fn parameterize(
     statement: &mut Statement,
     text: &NormalizedText<'_>,
     arguments: &[Value],
     keeps_values: bool,
-    converted: &[String],
+    converted: Option<&[String]>,
     indexed: &IndexedExpressions,
 ) -> Result<(Parameters, Vec<Usage>)> {
     let arguments = &arguments[..arguments.len().saturating_sub(TIME_ARGUMENTS)];
@@ -172,7 +186,7 @@ struct Parameterizer<'a> {
     /// The literals that must stay, because the planner matches their expressions with others in the same query.
     pinned: HashSet<Location>,
     keeps_values: bool,
-    converted: &'a [String],
+    converted: Option<&'a [String]>,
     indexed: &'a IndexedExpressions,
     /// The depth within an expression that keeps its values for the sake of an index; 0 outside.
     indexed_depth: usize,
@@ -214,7 +228,9 @@ impl Parameterizer<'_> {
 
     fn assignments(&mut self, assignments: &mut [Assignment]) -> Result<()> {
         assignments.iter_mut().try_for_each(|(column, value)| {
-            self.stored(value, if self.converted.contains(&column.text) { Place::Scalar } else { Place::Stored })
+            let in_zone =
+                |names: &[String]| if names.contains(&column.text) { Place::Scalar } else { Place::StoredInZone };
+            self.stored(value, self.converted.map_or(Place::Stored, in_zone))
         })
     }
 
@@ -237,7 +253,7 @@ impl Parameterizer<'_> {
     /// whether it did.
     fn replace(&mut self, expr: &mut Expr, place: Place) -> bool {
         let (value, is_negated) = match &mut *expr {
-            Expr::Nested(inner) if place == Place::Stored => {
+            Expr::Nested(inner) if matches!(place, Place::Stored | Place::StoredInZone) => {
                 let is_replaced = self.replace(inner, place);
                 if is_replaced {
                     *expr = (**inner).clone();

@@ -7,6 +7,7 @@ use super::user_calls::{column_inputs, inlined_form, written_form};
 use super::{ExprContext, Scope, check_size, variable_of_placeholder};
 use model::expression::SqlExpression;
 use model::program::Step;
+use model::temporal::MICROS_PER_DAY;
 use model::{Code, ColumnType, Error, Result, Value, text};
 use sql_cluster::expression;
 use sql_cluster::rules::Rules;
@@ -96,11 +97,14 @@ pub(super) fn compile_by_rules(
 
 /// The session's time zone, if it affects the expression.
 fn zone_to_record(text: &str, inputs: &[ColumnType], rules: Rules) -> Option<TimeZone> {
-    Some(rules.dialect.time_zone).filter(|zone| {
-        !zone.is_utc()
-            && expression::reads_time_zone(text, inputs, rules)
-            && expression::plan(text, inputs, rules).is_ok()
-    })
+    let zone = Some(rules.dialect.time_zone).filter(|zone| !zone.is_utc())?;
+    let own = expression::plan(text, inputs, rules).ok()?;
+    // The zones of `reads_time_zone` are a whole day apart, so a constant has the same time of day in both.
+    let differs_at = |hours: i64| {
+        let other = expression::plan(text, inputs, rules.in_zone(TimeZone::Fixed(hours * MICROS_PER_DAY / 24)));
+        other.is_ok_and(|other| other.lowered() != own.lowered())
+    };
+    (expression::reads_time_zone(text, inputs, rules) || differs_at(12) || differs_at(1)).then_some(zone)
 }
 
 /// Lowers the calls of extensions' functions. `ddl::extensions` checks later that these are installed.

@@ -44,6 +44,23 @@ SCHEMA = [
     """CREATE FUNCTION collect(count INT) RETURNS INT LANGUAGE plpgsql AS
        $$ DECLARE list INT[] := '{}';
        BEGIN FOR i IN 1..count LOOP list := array_append(list, i); END LOOP; RETURN cardinality(list); END $$""",
+    "CREATE FUNCTION plus_one(n INT) RETURNS INT LANGUAGE plpgsql AS $$ BEGIN RETURN n + 1; END $$",
+    """CREATE FUNCTION call_often(count INT) RETURNS INT LANGUAGE plpgsql AS
+       $$ DECLARE last INT; BEGIN FOR i IN 1..count LOOP last := plus_one(i); END LOOP; RETURN last; END $$""",
+    "CREATE TABLE coded (id INT PRIMARY KEY, code INT)",
+    "CREATE INDEX ON coded (code)",
+    "INSERT INTO coded SELECT g, g FROM generate_series(1, 10000) g",
+    "ANALYZE coded",
+    """CREATE FUNCTION search(count INT) RETURNS INT LANGUAGE plpgsql AS
+       $$ DECLARE one INT;
+       BEGIN FOR i IN 1..count LOOP SELECT id INTO one FROM coded WHERE code = i; END LOOP; RETURN one; END $$""",
+    """CREATE FUNCTION bump(wanted INT) RETURNS INT LANGUAGE plpgsql AS
+       $$ DECLARE one INT;
+       BEGIN
+         SELECT id INTO one FROM coded WHERE code = wanted;
+         UPDATE plain SET n = n + 1 WHERE id = one;
+         RETURN one;
+       END $$""",
     *(f"INSERT INTO {name} (id, n) SELECT g, 0 FROM generate_series(1, 10000) g" for name in ("plain", "stamped")),
     "INSERT INTO audited SELECT g, 0 FROM generate_series(1, 1000) g",
 ]
@@ -84,6 +101,9 @@ WORKLOADS = [
     Workload("PL/pgSQL: a loop of additions", 10_000, "SELECT add_up({size})"),
     Workload("PL/pgSQL: a loop that appends to an array", 1_000, "SELECT collect({size})"),
     Workload("PL/pgSQL: a loop of SELECTs by key", 100, "SELECT look_up({size})"),
+    Workload("PL/pgSQL: a loop of SELECTs by an index", 100, "SELECT search({size})"),
+    Workload("PL/pgSQL: a loop of calls", 1_000, "SELECT call_often({size})"),
+    Workload("PL/pgSQL: a function with a SELECT and an UPDATE", 1, "SELECT bump({size})"),
     Workload("UPDATE without a trigger", 1_000, "UPDATE plain SET n = n + 1 WHERE id <= {size}"),
     Workload("UPDATE with a trigger that sets a column", 1_000, "UPDATE stamped SET n = n + 1 WHERE id <= {size}"),
     Workload("UPDATE with a trigger that inserts a row", 100, "UPDATE audited SET n = n + 1 WHERE id <= {size}"),
@@ -122,9 +142,10 @@ def measure(running, workload, turns):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--turns", type=int, default=3)
+    parser.add_argument("--replicasets", type=int, default=2)
     parser.add_argument("--only", type=re.compile, default="", metavar="REGEX", help="selects workloads by name")
     args, where = parser.parse_args(), machine()
-    with servers.started(ROOT / "build") as running:
+    with servers.started(ROOT / "build", args.replicasets) as running:
         for text in SCHEMA:
             for server in (PICODATA, POSTGRESQL):
                 run(running, server, text)

@@ -4,7 +4,8 @@
 //! module only drives `sql::front::locking::Locking`. Anything unusual, including an invalid statement, is left to the
 //! worker threads.
 
-use super::prepared::{self, Attempt};
+use super::plan_run::Attempt;
+use super::prepared;
 use super::recheck::KeptSnapshot;
 use super::{Execution, STATEMENT_BYTES_MAX, STATEMENTS_MAX, SqlRuntime, schema, search_path};
 use crate::access;

@@ -23,6 +23,7 @@ mod locking;
 pub mod lua;
 mod lua_calls;
 mod placement;
+mod plan_run;
 mod point;
 mod prepared;
 mod queries_table;
@@ -59,8 +60,8 @@ pub use descriptions::describe;
 use model::budget::Budget;
 use model::msgpack::Reader;
 use model::{Code, Error, ExecutorChoice, Result, Value};
+use plan_run::Attempt;
 use postgres::control::{self, Control};
-use prepared::Attempt;
 use running::{RunningQuery, interrupted_statement_error};
 use sql::bridge::{EngineWithLimits, QueryLimits};
 use sql::cluster::Cluster;
@@ -291,9 +292,10 @@ fn run_statement(
         tally.worker_calls.update(|count| count + 1);
         let cluster =
             ClusterAdapter::for_session(session, statement)?.with_replicas(replica_staleness_max(session, whole_text));
-        let rows_read = cluster.rows_read();
+        let (rows_read, plannings) = (cluster.rows_read(), cluster.watch_plannings());
         let result = run_on_threads(sql, session, text, params, cluster, channel, deadline);
         tally.rows_read.update(|sum| sum + rows_read.load(Ordering::Relaxed));
+        tally.compilations.update(|count| count + plannings());
         result
     };
     // The plans of the tx thread are shared, and so have only committed definitions.
@@ -478,6 +480,7 @@ fn run_on_threads(
         executor: session.settings().executor,
         row_sink: channel.clone().map(sink),
         call: Arc::default(),
+        plan_runner: cluster.plan_runner(),
     };
     let (retry_cause, call) = (context.retry_cause.clone(), Arc::clone(&context.call));
     let (has_read, statement) = (cluster.unreplicated_reads(), cluster.statement_key()?.statement()?);

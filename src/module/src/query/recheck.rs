@@ -6,7 +6,7 @@
 //!
 //! A master of an older build replaces nothing. That is noticed, because the rows then differ from the locked ones.
 
-use super::prepared::Attempt;
+use super::plan_run::Attempt;
 use crate::router::coordinator::StatementSnapshot;
 use crate::router::fragments::{ExecutionReads, StatementHost};
 use crud::retry::AttemptFailure;

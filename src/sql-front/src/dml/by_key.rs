@@ -1,7 +1,7 @@
 //! Looks a row up by its primary key in place of a query, where neither point plans nor the light executor apply:
 //!
 //! - for an UPDATE or DELETE that fires triggers and reads only its own row, which is the form in which ORMs write;
-//! - for a SELECT of plain columns in a function or a trigger.
+//! - for a SELECT of plain columns in a function or a trigger, if it is on vinyl or is the text of an EXECUTE.
 //!
 //! Doubtful cases, including all invalid values, are left to the query.
 
@@ -13,6 +13,7 @@ use crate::point::{ExactMatch, encode_if_lossless};
 use model::{Column, ColumnType, Result, Table, Value, text};
 use sql_cluster::result::{ResultColumn, RowSet};
 use sql_cluster::{Cluster, Schema};
+use sql_syntax::printing::to_sql;
 use sql_syntax::types::{column_type, is_plain_numeric, time_rounding};
 use sql_syntax::{fold_case, literal, plain_select};
 use sqlparser::ast::{BinaryOperator, CastKind, Expr, Query, SelectItem, TableFactor, TableWithJoins};
@@ -24,14 +25,10 @@ use zones::TimeZone;
 /// A statement on one key.
 pub(crate) struct KeyedChange {
     key: Vec<Value>,
-    assigned: NewValues,
-}
-
-enum NewValues {
-    /// In the types of their columns.
-    Constant(Vec<Value>),
-    /// Expressions over the columns at these positions.
-    Computed(Box<Assignments>, Vec<usize>),
+    /// The assigned values in the types of their columns; None for those that are computed.
+    constants: Vec<Option<Value>>,
+    /// Expressions over the columns at these positions. Their plan does not depend on the constants.
+    computed: Option<(Box<Assignments>, Vec<usize>)>,
 }
 
 impl KeyedChange {
@@ -52,15 +49,23 @@ impl KeyedChange {
         let constants = values.iter().zip(set).map(|(expr, column)| {
             coerce_to_column(table, *column, constant(expr, table.columns[*column].ty, dml.zone)?).ok()
         });
-        if let Some(constants) = constants.collect::<Option<Vec<Value>>>() {
-            return Some(Self { key, assigned: NewValues::Constant(constants) });
+        let constants: Vec<Option<Value>> = constants.collect();
+        let others = values.into_iter().zip(set).zip(&constants).filter(|(_, constant)| constant.is_none());
+        let (values, set): (Vec<Expr>, Vec<usize>) = others.map(|((value, column), _)| (value, *column)).unzip();
+        if values.is_empty() {
+            return Some(Self { key, constants, computed: None });
         }
         let is_read = |at: &usize| table.primary_key.contains(at) || target.columns.read.contains(at);
         let read: Vec<usize> = table.visible_positions().filter(is_read).collect();
-        let columns: Vec<&Column> = read.iter().map(|at| &table.columns[*at]).collect();
-        let row = literal_rows::relation_of_columns(&columns, &target.qualifier, std::iter::empty()).ok()?;
-        let assignments = dml.lower_assignments(query_of(values, vec![row], None), &target_types(table, 0, set))?;
-        Some(Self { key, assigned: NewValues::Computed(Box::new(assignments), read) })
+        let text = to_sql(Expr::Tuple(values.clone())).ok()?;
+        let cache_key = format!("{} {} {:?} {read:?} {text}", table.id, table.version, target.qualifier);
+        let query = || {
+            let columns: Vec<&Column> = read.iter().map(|at| &table.columns[*at]).collect();
+            let row = literal_rows::relation_of_columns(&columns, &target.qualifier, std::iter::empty()).ok()?;
+            Some(query_of(values, vec![row], None))
+        };
+        let assignments = dml.cached_assignments(cache_key, query, &target_types(table, 0, &set))?;
+        Some(Self { key, constants, computed: Some((Box::new(assignments), read)) })
     }
 }
 
@@ -69,14 +74,14 @@ impl DmlExecution<'_> {
     pub(crate) async fn target_row_by_key(
         &self,
         target: &TargetRowsQuery,
-        KeyedChange { key, assigned }: KeyedChange,
+        KeyedChange { key, constants, computed }: KeyedChange,
     ) -> Result<Option<Vec<Vec<Value>>>> {
         let Some(row) = self.cluster.rows(&target.table, vec![key], self.deadline).await?.pop().flatten() else {
             return Ok(Some(Vec::new()));
         };
-        let assigned = match assigned {
-            NewValues::Constant(values) => values,
-            NewValues::Computed(mut assignments, read) => {
+        let computed = match computed {
+            None => Vec::new(),
+            Some((mut assignments, read)) => {
                 let operands: Vec<Value> = read.iter().map(|at| row[*at].clone()).collect();
                 match self.evaluate_assignments(&mut assignments, &[&operands]) {
                     Assigned::Values(values) => values,
@@ -85,6 +90,8 @@ impl DmlExecution<'_> {
             }
         };
         let read = target.table.primary_key.iter().chain(&target.columns.read).map(|at| row[*at].clone());
+        let mut computed = computed.into_iter();
+        let assigned = constants.into_iter().filter_map(|constant| constant.or_else(|| computed.next()));
         Ok(Some(vec![read.chain(assigned).collect()]))
     }
 }

@@ -55,6 +55,7 @@ pub(super) use returning::Returning;
 pub(super) use select::{TargetRowsQuery, keep_first_of_each, query_of};
 pub(super) use whole_rows::{ConflictAction, EvaluatedInsert, LockedRows, TargetRow, change_between};
 
+use crate::cache::StatementCache;
 use crate::expand::{nextval, views};
 use crate::queries::{QueryEngine, QueryRequest, RowStream};
 use crate::statement::Statement;
@@ -65,8 +66,8 @@ use sql_cluster::stop::StopFlag;
 use sql_cluster::{Cluster, FunctionCaller, RowChange};
 use sql_syntax::literal;
 use sqlparser::ast::{Expr, Query};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 use zones::TimeZone;
 
@@ -88,6 +89,8 @@ impl Default for DmlLimits {
 /// One execution of a statement that changes rows.
 pub struct DmlExecution<'a> {
     pub engine: &'a dyn QueryEngine,
+    /// The plans of the assignments of `by_key`.
+    pub projections: &'a Mutex<StatementCache<light::Projection>>,
     pub executor: ExecutorChoice,
     /// Runs the interpreted functions that the statement calls.
     pub caller: &'a dyn FunctionCaller,

@@ -11,6 +11,7 @@ use light::{Budget, Projection};
 use model::{ExecutorChoice, Value};
 use sql_syntax::parameter::{ParameterType, Parameters};
 use sqlparser::ast::Query;
+use std::sync::{Arc, PoisonError};
 use std::time::Instant;
 
 /// The frame of a `Projection`. The arguments are copied once, for all rows.
@@ -37,7 +38,7 @@ impl RowFrame {
 
 /// The values that a statement assigns, and its condition.
 pub(super) struct Assignments {
-    projection: Projection,
+    projection: Arc<Projection>,
     casts: SourceCasts,
     frame: RowFrame,
 }
@@ -52,17 +53,46 @@ pub(super) enum Assigned {
 
 impl DmlExecution<'_> {
     /// Lowers a query whose FROM has only relations of `literal_rows`. Returns None if it must run as a query.
-    pub(super) fn lower_assignments(&self, mut query: Box<Query>, targets: &TargetTypes) -> Option<Assignments> {
+    pub(super) fn lower_assignments(&self, query: Box<Query>, targets: &TargetTypes) -> Option<Assignments> {
+        Some(self.assignments_of(self.lower_projection(query)?, targets))
+    }
+
+    /// Like `lower_assignments`, from a cache. Within one schema, equal keys must mean equal queries.
+    pub(super) fn cached_assignments(
+        &self,
+        mut key: String,
+        query: impl FnOnce() -> Option<Box<Query>>,
+        targets: &TargetTypes,
+    ) -> Option<Assignments> {
+        let schema = Some(self.cluster.schema()).filter(|_| self.executor != ExecutorChoice::DataFusion)?;
+        let path = (!schema.has_plain_names()).then(|| schema.search_path());
+        key += &format!("\0{path:?}");
+        schema.dialect().inspect(|dialect| dialect.write_key(&mut key));
+        let (version, cache) =
+            (schema.definitions_version(), || self.projections.lock().unwrap_or_else(PoisonError::into_inner));
+        let known = cache().get(&key, version).cloned();
+        let projection = known.or_else(|| {
+            let lowered = self.lower_projection(query()?)?;
+            cache().insert_sized(&key, version, Arc::clone(&lowered), lowered.size_bytes());
+            Some(lowered)
+        });
+        Some(self.assignments_of(projection?, targets))
+    }
+
+    fn lower_projection(&self, mut query: Box<Query>) -> Option<Arc<Projection>> {
         if self.executor == ExecutorChoice::DataFusion || !table_references(&query).ok()?.is_empty() {
             return None;
         }
         let schema = self.cluster.schema();
         views::expand(&mut query, &*schema).ok()?;
         let parameters = Parameters { skipped: 0, types: vec![(ParameterType::StatementTime, false)] };
-        let (projection, _) = self.engine.lower_projection(&schema, &query, &parameters).ok()?;
+        Some(Arc::new(self.engine.lower_projection(&schema, &query, &parameters).ok()?.0))
+    }
+
+    fn assignments_of(&self, projection: Arc<Projection>, targets: &TargetTypes) -> Assignments {
         let (casts, frame) =
             (SourceCasts::new(&projection.types, targets), RowFrame::new(&[Value::TimestampTz(self.now_us)]));
-        Some(Assignments { projection, casts, frame })
+        Assignments { projection, casts, frame }
     }
 
     /// Evaluates assignments. `rows` has a row for each relation of their query.

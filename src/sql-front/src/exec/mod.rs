@@ -13,6 +13,7 @@ mod no_effect;
 mod numbered_columns;
 mod own_transaction;
 mod placement;
+mod plain_call;
 mod prepare;
 mod recheck;
 mod routine;
@@ -44,6 +45,7 @@ use crate::parse::scan::TextLimits;
 use crate::parse::secrets;
 use crate::parse::shadowing;
 use crate::parse::{Parsed, needs_user_types, parse_by_rules, parse_in_schema};
+use crate::prepared::{PlanCache, PlanRunner};
 use crate::queries::{QueryEngine, QueryRequest};
 use crate::routine::Procedure;
 use crate::statement::{Insert, Statement};
@@ -110,6 +112,8 @@ pub struct StatementContext {
     pub row_sink: Option<Arc<dyn RowSink>>,
     /// The state that the statement's routines share.
     pub call: Arc<CallState>,
+    /// Without it, the statements of routines are planned each time.
+    pub plan_runner: Option<Arc<dyn PlanRunner>>,
 }
 
 impl StatementContext {
@@ -125,6 +129,7 @@ impl StatementContext {
             executor: ExecutorChoice::Auto,
             row_sink: None,
             call: Arc::default(),
+            plan_runner: None,
         }
     }
 }
@@ -159,13 +164,25 @@ pub struct Executor {
     cache: Mutex<StatementCache<Parsed>>,
     /// Compiled procedures by name, at their catalog versions.
     procedures: Mutex<StatementCache<Procedure>>,
+    /// The plans of their statements.
+    routine_plans: Mutex<PlanCache>,
+    projections: Mutex<StatementCache<light::Projection>>,
 }
 
 impl Executor {
     pub fn new(engine: Arc<dyn QueryEngine>, limits: Limits) -> Self {
         let cache = StatementCache::new(limits.cache_entries_max, limits.cache_bytes_max);
         let procedures = StatementCache::new(limits.cache_entries_max, limits.cache_bytes_max);
-        Self { engine, limits, cache: Mutex::new(cache), procedures: Mutex::new(procedures) }
+        let routine_plans = Mutex::new(PlanCache::new(routine::cached_plans::CACHE_BYTES_MAX));
+        let projections = Mutex::new(StatementCache::new(limits.cache_entries_max, limits.cache_bytes_max));
+        Self {
+            engine,
+            limits,
+            cache: Mutex::new(cache),
+            procedures: Mutex::new(procedures),
+            routine_plans,
+            projections,
+        }
     }
 
     /// Executes one statement. All statement retries happen here. After an unknown name, it is retried once, when this
@@ -354,6 +371,9 @@ impl Execution<'_> {
                 self.run_locking_query(query).await.map(|(set, _)| StatementResult::Rows(set))
             }
             Statement::Query(query) => {
+                if let Some(call) = self.plain_call(query) {
+                    return Box::pin(self.run_plain_call(call)).await.map(StatementResult::Rows);
+                }
                 self.lock_fixed_keys(query).await?;
                 let query = self.bind_query(query).await?;
                 let Some(sink) = &self.context.row_sink else { return self.execute_query(query).await };
@@ -433,6 +453,7 @@ impl Execution<'_> {
             zone: schema.time_zone(),
             overrides: matches!(statement, Statement::Insert(Insert { overriding: true, .. })),
             engine: &*self.executor.engine,
+            projections: &self.executor.projections,
             executor: self.context.executor,
             caller: self,
             calls: self.context.call.effects.mark(),

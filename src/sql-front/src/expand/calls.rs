@@ -21,7 +21,7 @@ const CHOSEN_MARK: &str = "chosen";
 const KEPT_MARK: &str = "kept";
 
 /// A call of a user-defined function.
-pub(super) struct WrittenCall<'a> {
+pub(crate) struct WrittenCall<'a> {
     /// The functions that the name can mean. There is at least one.
     pub functions: Vec<Arc<Routine>>,
     /// Whether the name alone tells the function's name in the catalog.

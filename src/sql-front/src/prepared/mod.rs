@@ -19,7 +19,7 @@ pub use crate::dml::Attempts;
 use cache::Backoff;
 pub use cache::{Compiled, Lookup, PlanCache};
 pub(super) use parameterize::literal_locations;
-pub use run::Host;
+pub use run::{Host, PlanRunner};
 pub use text::{NormalizedText, is_dml_or_query};
 
 use crate::dml::SourceCasts;

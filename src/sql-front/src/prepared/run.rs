@@ -2,15 +2,18 @@
 
 use super::{Action, Change, Prepared, Returning};
 use crate::dml::{Attempts, RowFrame, keep_first_of_each};
+use async_trait::async_trait;
 use crud::change::coerce_to_column;
 use light::executor::{Changes, Row};
-use light::{Abort, Budget, Outcome, Plan, Transport};
+use light::protocol::Request;
+use light::{Abort, Budget, FragmentTarget, Outcome, Plan, Transport};
 use model::msgpack::write_array_len;
 use model::value::parse_uuid;
-use model::{Code, LockMode, LockWait, Result, Sequence, Table, Value};
+use model::{BucketId, Code, Error, LockMode, LockWait, Result, Sequence, Table, Value};
 use sql_cluster::result::{ResultColumns, ResultType, RowSet, StatementResult};
-use sql_cluster::{LockRequest, RowChange};
+use sql_cluster::{BucketRange, LockRequest, RowChange};
 use std::sync::Arc;
+use std::time::Instant;
 
 /// The cluster, as a prepared statement uses it. Its methods wait on the calling fiber.
 pub trait Host: Transport {
@@ -30,7 +33,55 @@ pub trait Host: Transport {
     }
 }
 
+/// Runs prepared statements for the routines of one call, which a worker thread interprets.
+#[async_trait]
+pub trait PlanRunner: Send + Sync + std::fmt::Debug {
+    /// Runs a statement that is authorized and has its table locks, and checks its constraints. `version` is that of
+    /// the definitions for which it was compiled. Returns None, with nothing changed, if it is declined.
+    async fn run(
+        &self,
+        prepared: Arc<Prepared>,
+        version: u64,
+        arguments: Vec<Value>,
+        deadline: Instant,
+    ) -> Result<Option<StatementResult>>;
+
+    /// Notes that a statement of a routine is planned, for either executor.
+    fn count_planning(&self);
+}
+
+/// The transport of a query that reads no table.
+struct NoTables;
+
+fn no_tables<T>() -> Outcome<T> {
+    Err(Abort::evaluation(Error::internal("a plan without tables reads one")))
+}
+
+impl Transport for NoTables {
+    fn bucket_count(&self, _: &Table) -> Outcome<u32> {
+        no_tables()
+    }
+
+    fn owner(&self, _: &Table, _: BucketId) -> Outcome<FragmentTarget> {
+        no_tables()
+    }
+
+    fn owners(&self, _: &Table) -> Outcome<Vec<(FragmentTarget, Vec<BucketRange>)>> {
+        no_tables()
+    }
+
+    fn send(&self, _: &[(FragmentTarget, Request)]) -> Outcome<Vec<Vec<u8>>> {
+        no_tables()
+    }
+}
+
 impl Prepared {
+    /// Executes a query that reads no table, on any thread. Returns None for any other statement.
+    pub(crate) fn execute_without_tables(&self, arguments: &[Value]) -> Option<Outcome<RowSet>> {
+        let Action::Query { plan, columns } = &self.action else { return None };
+        plan.tables.is_empty().then(|| query(plan, columns, arguments, &NoTables))
+    }
+
     /// Executes the statement once. After `Abort::RowsChanged` it may be executed again, with the same `attempts`.
     pub fn execute(&self, arguments: &[Value], host: &dyn Host, attempts: &mut Attempts) -> Outcome<StatementResult> {
         match &self.action {
@@ -66,7 +117,7 @@ impl Prepared {
     }
 }
 
-fn query(plan: &Plan, columns: &ResultColumns, arguments: &[Value], host: &dyn Host) -> Outcome<RowSet> {
+fn query(plan: &Plan, columns: &ResultColumns, arguments: &[Value], host: &dyn Transport) -> Outcome<RowSet> {
     let mut set = RowSet { columns: columns.clone(), rows: Vec::with_capacity(256), count: 0 };
     plan.execute(arguments, host, &mut |row| {
         append_row(&mut set, row.values());

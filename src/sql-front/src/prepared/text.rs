@@ -93,6 +93,11 @@ impl<'t> NormalizedText<'t> {
         Ok(Self { text, key, literals })
     }
 
+    /// Stands for a statement that has a key of its own, and whose only arguments are its parameters.
+    pub(crate) fn of_key(key: &'t str) -> Self {
+        Self { text: "", key: Cow::Borrowed(key), literals: Vec::new() }
+    }
+
     /// Returns the text with a key that is particular to a search path. No other key begins with two marks, and `path`
     /// must have no control characters and be no prefix of another.
     pub fn in_search_path(&self, path: &str) -> Self {

@@ -17,6 +17,7 @@ use sql_cluster::Schema;
 use sql_syntax::PUBLIC_SCHEMA;
 use sql_syntax::types::{column_type, column_type_among, dimensions_and_element, user_type_name};
 use sqlparser::ast::DataType;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 /// The number of compiled forms that are kept of one expression or statement.
@@ -72,9 +73,26 @@ pub(crate) struct Bound<T> {
     pub tree: T,
     pub reads: Reads,
     /// For a write, the values that it assigns to columns: see `assigned_to_columns`.
-    pub assigned: OnceLock<Vec<Formula>>,
+    pub assigned: OnceLock<Vec<(Formula, ColumnType)>>,
+    /// For PERFORM, its only expression.
+    pub performed: OnceLock<Option<Formula>>,
+    /// Tells it from all others in this process; None if it is bound anew each time.
+    pub id: Option<u64>,
     definitions_version: u64,
     path: Option<SearchPath>,
+}
+
+pub(super) fn new_statement_id() -> u64 {
+    static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+    NEXT_ID.fetch_add(1, Ordering::Relaxed)
+}
+
+impl<T> Bound<T> {
+    /// Whether the records that it reads have the fields for which it was bound.
+    pub fn has_fields_of(&self, variables: &[Datum]) -> bool {
+        let record = |at: usize| variables.get(at).and_then(Datum::as_record);
+        self.reads.row_types.iter().all(|(at, ty)| record(*at).is_some_and(|it| it.has_type(ty.as_ref())))
+    }
 }
 
 #[derive(Debug)]
@@ -158,13 +176,10 @@ fn bound<T>(
 ) -> Result<Arc<Bound<T>>> {
     let definitions_version = environment.schema.definitions_version();
     let path = current_path(environment.body, environment.schema);
-    let has_same_fields = |(variable, ty): &(usize, Option<RowType>)| {
-        environment.variables.get(*variable).and_then(Datum::as_record).is_some_and(|it| it.has_type(ty.as_ref()))
-    };
     let fits = |known: &Bound<T>| {
         known.definitions_version == definitions_version
             && known.path == path
-            && known.reads.row_types.iter().all(has_same_fields)
+            && known.has_fields_of(environment.variables)
     };
     // The rows of a transition table become part of the statement, and its name may mean a table to other calls.
     let is_shared = environment.transition_tables.is_none();
@@ -172,8 +187,10 @@ fn bound<T>(
         return Ok(known);
     }
     let (tree, reads) = bind()?;
-    let bound = Bound { tree, reads, assigned: OnceLock::new(), definitions_version, path };
-    Ok(if is_shared || !bound.reads.has_tables { cache.add(bound) } else { Arc::new(bound) })
+    let id = (is_shared || !reads.has_tables).then(new_statement_id);
+    let (assigned, performed) = Default::default();
+    let bound = Bound { tree, reads, assigned, performed, id, definitions_version, path };
+    Ok(if id.is_some() { cache.add(bound) } else { Arc::new(bound) })
 }
 
 fn needs_of_types(body: &Body, schema: &dyn Schema) -> Vec<RequiredRights> {

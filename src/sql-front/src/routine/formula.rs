@@ -1,9 +1,10 @@
 //! The scalar expressions of an interpreted body, and the values of their placeholders.
 //!
 //! An expression without subqueries and user-defined functions is compiled to a program, once for each combination of
-//! rules and the types of its inputs. Any other runs as a query.
+//! rules and the types of its inputs. If it calls users' functions, `direct_calls` splits it. Any other runs as a query.
 
-use super::compiled::Variants;
+use super::compiled::{Variants, new_statement_id};
+use super::direct_calls::DirectCalls;
 use super::embedded_json;
 use super::values::{PADDED_SCALE, record_json, record_text};
 use crate::body::datum::{Datum, Record, Scalar};
@@ -13,6 +14,7 @@ use crate::statement::Statement;
 use light::expr::Operator;
 use model::program::Step;
 use model::{ColumnType, CompiledExpression, Error, Result, Value};
+use sql_cluster::expression;
 use sql_cluster::rules::Rules;
 use sql_syntax::parts::select;
 use sql_syntax::time_zone::defer_instant_literal;
@@ -20,7 +22,7 @@ use sql_syntax::types::is_plain_numeric;
 use sql_syntax::walk::{self, ReadingVisitor};
 use sql_syntax::{fold_case, literal};
 use sqlparser::ast::{self, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, SelectItem};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use zones::TimeZone;
 
 /// The functions that read the state of a session or of a statement, which a program does not have.
@@ -86,7 +88,7 @@ pub(crate) fn stored_value<'v>(input: &Input, variables: &'v [Datum]) -> Result<
     found.ok_or_else(missing_variable)
 }
 
-fn read_input(input: &Input, variables: &[Datum], zone: TimeZone) -> Result<Scalar> {
+pub(crate) fn read_input(input: &Input, variables: &[Datum], zone: TimeZone) -> Result<Scalar> {
     let integer = |input: &Input| -> Result<Option<i64>> {
         Ok(if let Value::Integer(number) = read_input(input, variables, zone)?.value { Some(number) } else { None })
     };
@@ -158,17 +160,59 @@ pub(crate) struct Formula {
     expr: Expr,
     extended_input: Option<usize>,
     programs: Variants<Program>,
+    /// Its `query`, with an id like `Bound::id`.
+    cached_query: OnceLock<Box<(Statement, u64)>>,
 }
 
 /// A formula as it is compiled for these rules and types of its inputs.
 #[derive(Debug)]
 pub(crate) struct Program {
-    rules: Rules,
-    inputs: Vec<ColumnType>,
+    pub rules: Rules,
+    pub inputs: Vec<ColumnType>,
     /// None if the formula must run as a query.
     pub steps: Option<CompiledExpression>,
     /// The type of the result; None if that follows from its value.
     pub ty: Option<ColumnType>,
+    /// The same as `steps`, if that needs neither a kernel nor a conversion of its operands.
+    pub native: Option<Native>,
+    /// For a formula without `steps`, its calls of users' functions, if it needs a query for nothing else.
+    pub calls: OnceLock<Option<Box<DirectCalls>>>,
+}
+
+/// An expression of the light executor. Its frame has NULL, and then these inputs.
+#[derive(Debug)]
+pub(crate) struct Native {
+    pub expr: light::Expr,
+    pub inputs: Vec<usize>,
+}
+
+impl Native {
+    fn of(steps: &[Step], rules: Rules) -> Option<Self> {
+        let [Step::Constant(Value::Null), operands @ .., Step::Sql(sql)] = steps else { return None };
+        let planned = expression::plan(sql.text(), sql.inputs(), rules).ok()?;
+        let is_converted = |ty: ColumnType| matches!(ty, ColumnType::Uuid | ColumnType::Char { .. });
+        let is_native = sql.rules() == rules.recorded
+            && !sql.uses_jsonb()
+            && !sql.inputs().iter().copied().chain(planned.result_type()).any(is_converted)
+            && !planned.lowered().contains(&|part| matches!(part, light::Expr::Call(..)));
+        let inputs = operands.iter().map(|step| if let Step::Column(at) = step { Some(*at) } else { None });
+        let inputs = inputs.collect::<Option<_>>().filter(|_| is_native)?;
+        Some(Self { expr: planned.lowered().clone(), inputs })
+    }
+}
+
+impl Program {
+    pub fn is_random(&self) -> bool {
+        self.steps.iter().flat_map(|it| &it.steps).any(|it| matches!(it, Step::Random | Step::NewUuid))
+    }
+
+    /// Gives a value of the program its type.
+    pub fn result(&self, value: Value) -> Scalar {
+        match self.ty {
+            Some(ty) => Scalar::new(value, ty),
+            None => Scalar::literal(value),
+        }
+    }
 }
 
 /// The body that a formula is part of.
@@ -183,7 +227,7 @@ impl Formula {
     pub fn new(expr: Expr) -> Self {
         let extended_input =
             extended_operand(&expr).and_then(variable_of_placeholder).filter(|input| count_reads(&expr, *input) == 1);
-        Self { expr, extended_input, programs: Variants::default() }
+        Self { expr, extended_input, programs: Variants::default(), cached_query: OnceLock::new() }
     }
 
     /// The position of the input that the formula appends to, if it reads it in no other place.
@@ -191,8 +235,12 @@ impl Formula {
         self.extended_input
     }
 
-    pub fn is(&self, expr: &Expr) -> bool {
-        self.expr == *expr
+    pub fn expr(&self) -> &Expr {
+        &self.expr
+    }
+
+    pub fn cached_query(&self) -> &(Statement, u64) {
+        self.cached_query.get_or_init(|| Box::new((self.query(), new_statement_id())))
     }
 
     /// `SELECT expression`
@@ -203,8 +251,16 @@ impl Formula {
     pub fn program(&self, inputs: &[ColumnType], rules: Rules, kind: BodyKind) -> Arc<Program> {
         self.programs.find(|known| known.rules == rules && known.inputs == inputs).unwrap_or_else(|| {
             let (steps, ty) = self.compile(inputs, rules, kind).unzip();
+            let native = steps.as_deref().and_then(|steps| Native::of(steps, rules));
             let steps = steps.map(|steps| CompiledExpression { text: String::new(), steps });
-            self.programs.add(Program { rules, inputs: inputs.to_vec(), steps, ty: ty.flatten() })
+            self.programs.add(Program {
+                rules,
+                inputs: inputs.to_vec(),
+                steps,
+                ty: ty.flatten(),
+                native,
+                calls: OnceLock::new(),
+            })
         })
     }
 

@@ -7,6 +7,7 @@
 
 mod compile;
 pub(super) mod compiled;
+pub(super) mod direct_calls;
 mod embedded_json;
 pub(super) mod formula;
 pub mod lua;
@@ -272,7 +273,7 @@ pub(super) fn coerce_variable(value: Value, ty: ColumnType) -> Result<Value> {
     text::assignment_cast(value, ty).map(|value| unpadded(value, ty))
 }
 
-fn unpadded(value: Value, ty: ColumnType) -> Value {
+pub(crate) fn unpadded(value: Value, ty: ColumnType) -> Value {
     match (value, ty) {
         (Value::Text(text), ColumnType::Char { .. }) => Value::Text(text.trim_end_matches(' ').to_owned()),
         (value, _) => value,

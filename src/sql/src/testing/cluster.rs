@@ -1,7 +1,7 @@
 //! An in-memory cluster with one node per replicaset, all in this process.
 
 use super::catalog::Catalog;
-use super::light::MemoryHost;
+use super::light::{MemoryHost, MemoryPlanRunner};
 use super::operations::ScriptRows;
 use super::schema::MemorySchema;
 use super::statistics::{StatisticsByTable, StatisticsQuality};
@@ -21,6 +21,7 @@ use sql_cluster::{
     RowChange, RowLock, Scan, ScanRequest, Schema, ScriptInput, SequenceCall, TableChanges, TupleBatch, WriteGroup,
     require_sequence,
 };
+use sql_front::prepared::PlanRunner;
 use sql_front::routine::Procedure;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -123,6 +124,10 @@ impl MemoryCluster {
     /// The same node, as the light executor uses it.
     pub(super) fn host(&self, at: usize) -> MemoryHost<'_> {
         MemoryHost { shared: &self.shared, at }
+    }
+
+    pub(super) fn plan_runner(&self, at: usize) -> Arc<dyn PlanRunner> {
+        Arc::new(MemoryPlanRunner { shared: Arc::clone(&self.shared), at })
     }
 
     /// Creates a table and fills it. Values are coerced to the column types.

@@ -2,21 +2,25 @@
 
 use super::cluster::{BUCKET_COUNT, Shared, lock};
 use super::store::Store;
+use async_trait::async_trait;
 use crud::Layout;
 use crud::scan::Direction;
 use light::executor::{changes_from_rows, run_request};
 use light::protocol::{Request, read_response, write_response};
-use light::{Budget, Cursor, FragmentTarget, Outcome, Storage, Transport};
+use light::{Abort, Budget, Cursor, FragmentTarget, Outcome, Storage, Transport};
 use model::msgpack::Reader;
 use model::{BucketId, Code, Error, Result, Sequence, Table, TableId, Value};
 use sharding::BucketRange;
 use sql_cluster::RowChange;
+use sql_cluster::result::StatementResult;
 use sql_engine::decode_light_fragment;
-use sql_front::prepared::Host;
+use sql_front::prepared::{Host, PlanRunner, Prepared};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Instant;
 
 /// The router of node number `at`.
 pub(super) struct MemoryHost<'s> {
@@ -82,6 +86,36 @@ impl Host for MemoryHost<'_> {
     fn random(&self) -> Result<[u8; 16]> {
         Ok(super::cluster::distinct_bytes())
     }
+}
+
+/// Runs the plans of routines on node number `at`.
+pub(super) struct MemoryPlanRunner {
+    pub shared: Arc<Shared>,
+    pub at: usize,
+}
+
+impl fmt::Debug for MemoryPlanRunner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "MemoryPlanRunner({})", self.at)
+    }
+}
+
+#[async_trait]
+impl PlanRunner for MemoryPlanRunner {
+    async fn run(
+        &self,
+        plan: Arc<Prepared>,
+        _: u64,
+        values: Vec<Value>,
+        _: Instant,
+    ) -> Result<Option<StatementResult>> {
+        match plan.execute(&values, &MemoryHost { shared: &self.shared, at: self.at }, &mut Default::default()) {
+            Err(Abort::Failed(failure)) => Err(failure.error().clone()),
+            outcome => Ok(outcome.ok()),
+        }
+    }
+
+    fn count_planning(&self) {}
 }
 
 /// The entries of an index in their order: the key, which begins with the bucket where box has it, and the tuple.

@@ -86,7 +86,8 @@ impl Session {
     ) -> Result<StatementResult> {
         let (at, deadline) = (number % self.nodes.len(), Instant::now() + STATEMENT_TIMEOUT);
         self.cluster.refresh_statistics(self.statistics);
-        let context = StatementContext { executor: choice, ..StatementContext::with_deadline(deadline) };
+        let plan_runner = Some(self.cluster.plan_runner(at));
+        let context = StatementContext { executor: choice, plan_runner, ..StatementContext::with_deadline(deadline) };
         let is_dml = is_dml_or_query(text).filter(|_| choice != ExecutorChoice::DataFusion);
         if (is_dml, choice) == (Some(true), ExecutorChoice::Auto)
             && let Some(answer) = point::run(&self.cluster, text, params, deadline).await?

@@ -5,7 +5,7 @@ use crate::router::coordinator::table_locks::WeakLocks;
 use crate::router::coordinator::{BucketOwners, SnapshotCatalog, StatementKey, StatementScope};
 use model::{Error, Result};
 use sql::cluster::UndoPoint;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// The default is that of a fragment, or of a statement that does not run.
@@ -24,6 +24,8 @@ pub(super) struct SharedCall {
     pub migration: MigrationProgress,
     /// Whether it has tried to advance or to set a sequence.
     pub changes_sequence: AtomicBool,
+    /// The number of times that its routines have planned a statement.
+    pub plannings: AtomicU64,
 }
 
 /// The part of a call that a routine replaces when it commits.

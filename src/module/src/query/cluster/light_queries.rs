@@ -3,7 +3,7 @@
 use super::ClusterAdapter;
 use crate::host::{Deadline, logical_clock};
 use crate::node;
-use crate::query::prepared::{UNPINNED_EXECUTIONS, WAIT_MS_MAX};
+use crate::query::plan_run::{UNPINNED_EXECUTIONS, WAIT_MS_MAX};
 use crate::router;
 use crate::router::coordinator::StatementScope;
 use crate::router::fragments::{ExecutionReads, SendOptions, StatementHost};

@@ -11,6 +11,7 @@ mod nesting;
 mod notices;
 mod reader;
 mod replicas;
+mod routine_plans;
 mod routines;
 mod sequences;
 mod server_calls;

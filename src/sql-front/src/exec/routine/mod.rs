@@ -1,6 +1,7 @@
 //! Executes CALL and DO, and validates new procedures and functions by planning their statements.
 
 mod aggregates;
+pub(super) mod cached_plans;
 pub(super) mod call_state;
 mod check;
 mod check_function;

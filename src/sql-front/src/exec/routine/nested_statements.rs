@@ -3,6 +3,7 @@
 //! After a transient error the executor restarts the client's whole call. That is impossible once a transaction has
 //! ended within it, so from then on each statement is retried by itself.
 
+use super::cached_plans::Template;
 use super::scope::is_catchable;
 use crate::dml::{KeyedSelect, RowCheck};
 use crate::exec::{Execution, is_transient, transaction};
@@ -24,28 +25,42 @@ const FREE_STACK_BYTES_MIN: usize = 6 << 20;
 /// The size of a further stack, whose pages are allocated only when they are used.
 const STACK_BYTES: usize = 16 << 20;
 
+/// A statement of a body.
+#[derive(Clone, Copy)]
+pub(super) struct Nested<'n> {
+    pub statement: &'n Statement,
+    /// If it is given, `statement` only tells the kind of the statement, which must be a query or a change of rows.
+    pub template: Option<Template<'n>>,
+    /// The statement changes nothing unless this accepts the rows of its RETURNING.
+    pub check: RowCheck<'n>,
+}
+
+impl<'n> Nested<'n> {
+    pub fn plain(statement: &'n Statement) -> Self {
+        Self { statement, template: None, check: &|_| Ok(()) }
+    }
+}
+
+/// Each poll passes through all enclosing routines and their queries, so deep ones move to a new stack.
+pub(super) fn on_deep_stack<T>(mut run: BoxFuture<'_, T>) -> impl Future<Output = T> {
+    poll_fn(move |task| stacker::maybe_grow(FREE_STACK_BYTES_MIN, STACK_BYTES, || run.as_mut().poll(task)))
+}
+
 impl Execution<'_> {
-    /// Runs one statement of a body, which changes nothing unless `check` accepts the rows of its RETURNING.
+    /// Runs one statement of a body.
     ///
     /// Errors: the statement's; `Unsupported` for one that the routine may not run.
-    pub(crate) fn execute_in_routine<'s>(
-        &'s self,
-        statement: &'s Statement,
-        check: RowCheck<'s>,
-    ) -> BoxFuture<'s, Result<StatementResult>> {
-        // Each poll passes through all enclosing routines and their queries, so deep ones move to a new stack.
-        let mut run = Box::pin(self.dispatch_nested(statement, check));
-        Box::pin(poll_fn(move |task| {
-            stacker::maybe_grow(FREE_STACK_BYTES_MIN, STACK_BYTES, || run.as_mut().poll(task))
-        }))
+    pub(super) fn execute_in_routine<'s>(&'s self, nested: Nested<'s>) -> BoxFuture<'s, Result<StatementResult>> {
+        Box::pin(on_deep_stack(Box::pin(self.dispatch_nested(nested))))
     }
 
-    async fn dispatch_nested(&self, statement: &Statement, check: RowCheck<'_>) -> Result<StatementResult> {
+    async fn dispatch_nested(&self, nested: Nested<'_>) -> Result<StatementResult> {
+        let statement = nested.statement;
         match statement {
             Statement::Query(query) if !query.locks.is_empty() => {
                 self.check_volatile("SELECT with a locking clause")?
             }
-            Statement::Query(_) | Statement::Explain { .. } => return self.run_nested(statement, check).await,
+            Statement::Query(_) | Statement::Explain { .. } => return self.run_nested(nested).await,
             other => self.check_volatile(other.kind())?,
         }
         self.context.call.has_tried_write.fetch_or(!matches!(statement, Statement::Query(_)), Relaxed);
@@ -58,9 +73,9 @@ impl Execution<'_> {
                 .with_hint("send it as a statement of its own")),
             Statement::LockTables { .. } => {
                 self.require_transaction().await?;
-                self.run_nested(statement, check).await
+                self.run_nested(nested).await
             }
-            _ => self.run_nested_write(statement, check).await,
+            _ => self.run_nested_write(nested).await,
         }
     }
 
@@ -72,15 +87,15 @@ impl Execution<'_> {
         Ok(())
     }
 
-    async fn run_nested_write(&self, statement: &Statement, check: RowCheck<'_>) -> Result<StatementResult> {
+    async fn run_nested_write(&self, nested: Nested<'_>) -> Result<StatementResult> {
         let call = &self.context.call;
         // Only the single statement of a procedure may commit by itself.
         if self.nesting.is_within_statement || call.subtransactions.load(Relaxed) > 0 || call.has_ended_transaction() {
             self.require_transaction().await?;
         }
         // A statement that fails may have written a part of its rows.
-        let result = self.run_nested(statement, check).await.inspect_err(|_| call.effects.record())?;
-        let may_have_written = match statement {
+        let result = self.run_nested(nested).await.inspect_err(|_| call.effects.record())?;
+        let may_have_written = match nested.statement {
             Statement::Query(_) => false,
             Statement::Compound(_) | Statement::Call(_) => true,
             _ => result.returned_or_changed_rows() > 0,
@@ -92,23 +107,19 @@ impl Execution<'_> {
         Ok(result)
     }
 
-    async fn run_nested(&self, statement: &Statement, check: RowCheck<'_>) -> Result<StatementResult> {
+    async fn run_nested(&self, nested: Nested<'_>) -> Result<StatementResult> {
         match self.context.call.has_ended_transaction() {
-            true => Box::pin(self.run_with_own_retries(statement, check)).await,
-            false => self.attempt_nested(statement, check).await,
+            true => Box::pin(self.run_with_own_retries(nested)).await,
+            false => self.attempt_nested(nested).await,
         }
     }
 
-    pub(super) async fn run_with_own_retries(
-        &self,
-        statement: &Statement,
-        check: RowCheck<'_>,
-    ) -> Result<StatementResult> {
+    pub(super) async fn run_with_own_retries(&self, nested: Nested<'_>) -> Result<StatementResult> {
         let (transactions_ended, mut attempt) = (&self.context.call.transactions_ended, 0);
         let ended_before = transactions_ended.load(Relaxed);
         loop {
             let start = self.cluster.undo_point();
-            let error = match self.attempt_nested(statement, check).await {
+            let error = match self.attempt_nested(nested).await {
                 Err(error) if is_transient(error.code) => error,
                 result => return result,
             };
@@ -122,10 +133,14 @@ impl Execution<'_> {
         }
     }
 
-    async fn attempt_nested(&self, statement: &Statement, check: RowCheck<'_>) -> Result<StatementResult> {
-        let result = match self.run_without_plan(statement).await.transpose() {
+    async fn attempt_nested(&self, nested: Nested<'_>) -> Result<StatementResult> {
+        let cached = match nested.template {
+            Some(template) => self.run_cached_plan(nested.statement, template).await.transpose(),
+            None => None,
+        };
+        let result = match cached {
             Some(result) => result,
-            None => Box::pin(self.execute_with_returning_check(statement, check)).await,
+            None => Box::pin(self.run_uncached(nested)).await,
         };
         match result {
             // The coordinator hides errors such as that of NOWAIT from retries, but a handler needs to see them.
@@ -138,7 +153,19 @@ impl Execution<'_> {
         }
     }
 
-    /// Runs a statement that only addresses keys without planning it. Returns None for others.
+    async fn run_uncached(&self, nested: Nested<'_>) -> Result<StatementResult> {
+        let built = nested.template.map(|template| (template.build)()).transpose()?;
+        let statement = built.as_ref().unwrap_or(nested.statement);
+        if let Some(result) = self.run_without_plan(statement).await? {
+            return Ok(result);
+        }
+        if !matches!(statement, Statement::Call(_)) {
+            self.count_planning();
+        }
+        Box::pin(self.execute_with_returning_check(statement, nested.check)).await
+    }
+
+    /// Runs a statement that only addresses keys without planning it, also on vinyl. Returns None for others.
     async fn run_without_plan(&self, statement: &Statement) -> Result<Option<StatementResult>> {
         let Statement::Query(query) = statement else { return self.write_on_keys(statement).await };
         // A procedure may have to lock the row.
@@ -212,7 +239,7 @@ impl Execution<'_> {
         match control::parse(text).transpose()? {
             Some(Control::SetConstraints { names, is_deferred }) => {
                 let statement = Statement::SetConstraints(SetConstraints { names, is_deferred });
-                return self.execute_in_routine(&statement, &|_| Ok(())).await;
+                return self.execute_in_routine(Nested::plain(&statement)).await;
             }
             Some(_) => return Err(transaction_command_error()),
             None => {}
@@ -235,7 +262,7 @@ impl Execution<'_> {
         }
         let mut dynamic = Execution { text, params: &params, ..*self };
         dynamic.nesting.is_atomic = true;
-        dynamic.execute_in_routine(&parsed.statement, &|_| Ok(())).await
+        dynamic.execute_in_routine(Nested::plain(&parsed.statement)).await
     }
 
     fn run_variables_command(&self, command: &variables::Command) -> Result<StatementResult> {

@@ -157,6 +157,10 @@ impl Execution<'_> {
 }
 
 impl RoutineScope<'_> {
+    pub(crate) fn cluster(&self) -> &dyn Cluster {
+        &*self.cluster
+    }
+
     /// The execution of the body's statements, with this SQL text and these values of placeholders.
     pub(crate) fn execution<'s>(&'s self, text: &'s str, params: &'s [Value]) -> Execution<'s> {
         // A procedure that writes locks the rows that it reads by key. Functions and triggers do not, as in PostgreSQL.

@@ -4,6 +4,7 @@
 //! can still catch an error as long as nothing that it did was committed. That covers the usual
 //! `BEGIN CREATE ...; EXCEPTION WHEN duplicate_object`, in which the change itself is what fails.
 
+use super::nested_statements::Nested;
 use super::scope::{Subtransaction, TransactionEnd, is_catchable};
 use crate::exec::Execution;
 use crate::exec::temporary::keeps_transaction_in_routine;
@@ -112,7 +113,7 @@ impl Execution<'_> {
     async fn change_temporary_objects(&self, statement: &Statement) -> Result<StatementResult> {
         let call = &self.context.call;
         self.require_transaction().await?;
-        let result = self.run_with_own_retries(statement, &|_| Ok(())).await;
+        let result = self.run_with_own_retries(Nested::plain(statement)).await;
         call.transactions_ended.fetch_add(1, Relaxed);
         call.effects.record();
         self.refresh_schema().and(result)
@@ -120,7 +121,7 @@ impl Execution<'_> {
 
     async fn change_catalog_in_transaction(&self, statement: &Statement) -> Result<StatementResult> {
         self.require_transaction().await?;
-        let result = self.run_with_own_retries(statement, &|_| Ok(())).await;
+        let result = self.run_with_own_retries(Nested::plain(statement)).await;
         self.context.call.effects.record();
         self.cluster.client_session().inspect(|client| client.note_routine_write());
         self.refresh_schema().and(result)
@@ -154,7 +155,7 @@ impl Execution<'_> {
         }
         self.cross_boundary(TransactionBoundary::BeforeSchemaChange).await?;
         let (start, version) = (self.cluster.undo_point(), self.newest_catalog_version()?);
-        let result = self.run_with_own_retries(statement, &|_| Ok(())).await;
+        let result = self.run_with_own_retries(Nested::plain(statement)).await;
         match &result {
             Err(error) if !is_catchable(error) => return result,
             Err(_) => self.cluster.undo_to(&start, self.deadline).await?,

@@ -42,9 +42,7 @@ impl Interpreter<'_> {
         let inputs =
             Inputs::read(reads.iter().map(|it| if *it == place { &empty } else { it }), &self.variables, zone)?;
         // A string may also be put before an array or a `jsonb` value.
-        if !is_array
-            && formula.program(&inputs.types, self.rules.in_zone(zone), self.compiled.kind).ty != Some(declared.ty)
-        {
+        if !is_array && self.program(formula, &inputs, zone).ty != Some(declared.ty) {
             return Ok(false);
         }
         let more = self.compute(formula, &inputs, zone).await?;

@@ -73,7 +73,7 @@ impl Interpreter<'_> {
         if needs_no_conversion(&source, to) {
             return Ok(source.value);
         }
-        let (schema, mut source) = (self.execution().cluster.schema(), source);
+        let (schema, mut source) = (self.schema(), source);
         schema.prepare_assignment(&mut source.value, to.ty)?;
         convert(source, to, schema.time_zone())
     }

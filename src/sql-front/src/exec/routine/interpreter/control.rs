@@ -37,21 +37,42 @@ impl Interpreter<'_> {
         Ok(())
     }
 
-    /// Runs steps until one transfers control. The parser limits the depth of this recursion.
-    pub(super) fn steps<'s>(&'s mut self, steps: &'s [Step]) -> BoxFuture<'s, Result<Flow>> {
-        Box::pin(async move {
-            for step in steps {
-                self.line = step.line;
-                let flow = self.step(&step.action).await?;
-                if flow != Flow::Next {
-                    return Ok(flow);
+    /// Runs steps until one transfers control.
+    pub(super) async fn steps(&mut self, mut steps: &[Step]) -> Result<Flow> {
+        // The steps that follow each IF whose branch is running.
+        let mut after_branches = Vec::new();
+        loop {
+            let Some((step, rest)) = steps.split_first().or_else(|| <[Step]>::split_first(after_branches.pop()?))
+            else {
+                return Ok(Flow::Next);
+            };
+            (self.line, steps) = (step.line, rest);
+            if let Action::If { branches, otherwise } = &step.action
+                && let Some(chosen) = self.cached_choice(branches, otherwise.as_deref())
+            {
+                if !chosen.is_empty() {
+                    after_branches.extend(Some(rest).filter(|rest| !rest.is_empty()));
+                    steps = chosen;
                 }
+                continue;
             }
-            Ok(Flow::Next)
-        })
+            let flow = match self.cached_step(&step.action)? {
+                Some(flow) => flow,
+                None => self.general_step(&step.action).await?,
+            };
+            if flow != Flow::Next {
+                return Ok(flow);
+            }
+        }
     }
 
-    /// The futures of the larger steps are boxed, because a loop allocates this one in each iteration.
+    /// The parser limits the depth of this recursion.
+    fn general_step<'s>(&'s mut self, action: &'s Action) -> BoxFuture<'s, Result<Flow>> {
+        self.loops.note_general_work();
+        Box::pin(self.step(action))
+    }
+
+    /// The futures of the larger steps are boxed, because this one is allocated for each step.
     async fn step(&mut self, action: &Action) -> Result<Flow> {
         match action {
             Action::Run { source, destination } => Box::pin(self.run_statement(source, destination)).await?,
@@ -133,7 +154,7 @@ impl Interpreter<'_> {
     async fn end_transaction(&mut self, end: TransactionEnd) -> Result<()> {
         self.execution().end_transaction(end).await?;
         self.close_cursors_from(0);
-        self.now_us = self.execution().cluster.schema().now_us();
+        self.now_us = self.schema().now_us();
         Ok(())
     }
 }

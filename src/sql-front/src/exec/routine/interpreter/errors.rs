@@ -141,7 +141,7 @@ impl Interpreter<'_> {
             }
             Diagnostic::ErrorContext => details()?.context.or_else(|| Some(self.context())),
             Diagnostic::Schema | Diagnostic::Table => details()?.table.map(|table| {
-                let (schema, name) = self.execution().cluster.schema().split_name(&table);
+                let (schema, name) = self.schema().split_name(&table);
                 if item == Diagnostic::Schema { schema.to_owned() } else { name.to_owned() }
             }),
             Diagnostic::Column => details()?.column,

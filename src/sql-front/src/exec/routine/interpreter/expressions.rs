@@ -5,9 +5,10 @@ use super::memory::{check_retried_size, check_value_size, row_bytes};
 use crate::body::Expression;
 use crate::body::datum::{Datum, Record, Scalar, plain_type};
 use crate::body::raise::display_text;
+use crate::exec::routine::nested_statements::Nested;
 use crate::expand::variables::{Computation, Environment, Expected, TransitionTables};
 use crate::routine::compiled::Bound;
-use crate::routine::formula::{Formula, Inputs};
+use crate::routine::formula::{Formula, Inputs, Program};
 use crate::routine::values::{convert_record, first_row, record_of, record_text};
 use crate::statement::Statement;
 use light::value::heap_bytes;
@@ -19,7 +20,7 @@ use sql_cluster::result::StatementResult;
 use std::sync::Arc;
 use zones::TimeZone;
 
-type BoundExpression = Bound<Computation<Formula>>;
+pub(super) type BoundExpression = Bound<Computation<Formula>>;
 
 /// The operands of a program.
 struct Operands<'a> {
@@ -60,7 +61,7 @@ pub(in crate::exec::routine) fn holds(condition: Value) -> Result<bool> {
 impl Interpreter<'_> {
     /// Calls `bind` with the state on which the meaning of the body's names depends.
     pub(super) fn with_environment<T>(&self, bind: impl FnOnce(Environment<'_>) -> T) -> T {
-        let schema = self.execution().cluster.schema();
+        let schema = self.schema();
         let find = |name: &str| self.transition_table(name);
         let find: TransitionTables<'_> = &find;
         let transition_tables = self.has_transition_tables().then_some(find);
@@ -107,12 +108,13 @@ impl Interpreter<'_> {
                     None => row,
                 })
             }
-            Computation::Call(query) => Datum::Record(Box::pin(self.only_row(query, inputs)).await?),
+            Computation::Call(query) => Datum::Record(Box::pin(self.only_row(query, bound.id, inputs)).await?),
         })
     }
 
     pub(super) async fn compute(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Result<Scalar> {
-        match self.compute_locally(formula, inputs, zone) {
+        let program = self.program(formula, inputs, zone);
+        match self.run_program(&program, &inputs.values) {
             // A query has the same limit on a `jsonb` value.
             Some(Err(error)) if error.message == Error::from(TOO_MANY_PARTS).message => return Err(error),
             // A query has higher limits, but it would take seconds to plan with large values.
@@ -121,33 +123,38 @@ impl Interpreter<'_> {
             }
             Some(Err(error)) if error.code == Code::LimitExceeded => {}
             Some(Err(error)) if error.code == Code::ValueOutOfRange && !self.is_basic() => {
-                let again = inputs.with_shorter_fractions().and_then(|it| self.compute_locally(formula, &it, zone));
+                let shorter = inputs.with_shorter_fractions();
+                let again = shorter.and_then(|it| self.run_program(&self.program(formula, &it, zone), &it.values));
                 return again.and_then(Result::ok).ok_or(error);
             }
             Some(result) => return result,
-            None => {}
+            None => {
+                if let Some(calls) = self.admitted_calls(formula, &program) {
+                    return self.make_calls(calls, inputs.clone(), zone).await;
+                }
+            }
         }
         // It runs as a statement, so that its privileges are checked.
-        let query = Box::new(formula.query());
-        Ok(Box::pin(self.only_row(&query, inputs.clone())).await?.field(0))
+        let (query, id) = formula.cached_query();
+        let id = Some(*id).filter(|_| !self.has_transition_tables());
+        Ok(Box::pin(self.only_row(query, id, inputs.clone())).await?.field(0))
     }
 
-    pub(super) fn compute_locally(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Option<Result<Scalar>> {
-        let (program, execution) =
-            (formula.program(&inputs.types, self.rules.in_zone(zone), self.compiled.kind), self.execution());
+    pub(super) fn program(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Arc<Program> {
+        formula.program(&inputs.types, self.rules.in_zone(zone), self.compiled.kind)
+    }
+
+    /// Returns None if the program's formula needs a query.
+    pub(super) fn run_program(&self, program: &Program, values: &[Value]) -> Option<Result<Scalar>> {
         // Only this instance runs the program, so the cluster's format matters only for the meaning of JSONB.
-        let steps =
-            program.steps.as_ref().filter(|it| !it.uses_jsonb() || execution.cluster.schema().supports_jsonb())?;
-        let operands = Operands { values: &inputs.values, now_us: self.now_us, cluster: &**execution.cluster };
-        Some(steps.evaluate(&operands).map(|value| match program.ty {
-            Some(ty) => Scalar::new(value, ty),
-            None => Scalar::literal(value),
-        }))
+        let steps = program.steps.as_ref().filter(|it| !it.uses_jsonb() || self.schema().supports_jsonb())?;
+        let operands = Operands { values, now_us: self.now_us, cluster: self.scope.cluster() };
+        Some(steps.evaluate(&operands).map(|value| program.result(value)))
     }
 
     /// The row of an expression's query; NULLs if it has none.
-    async fn only_row(&self, query: &Statement, inputs: Inputs) -> Result<Record> {
-        match self.execute_bound(query, inputs, &self.routine.body, &|_| Ok(())).await? {
+    async fn only_row(&self, query: &Statement, id: Option<u64>, inputs: Inputs) -> Result<Record> {
+        match self.execute_cached(Nested::plain(query), (id, &[]), &|| query.clone(), inputs).await? {
             StatementResult::Rows(set) if set.count <= 1 => first_row(&set),
             _ => {
                 let message = "an expression returned more than one row";

@@ -1,4 +1,4 @@
-//! Runs loops. Each iteration checks the statement's deadline, so that an endless loop ends with it.
+//! Runs loops. They check the statement's deadline, so that an endless loop ends with it.
 
 use super::{Flow, Interpreter};
 use crate::body::datum::{Datum, Scalar};
@@ -41,6 +41,7 @@ fn collect_parts(value: Value, depth: usize, parts: &mut Vec<Value>) {
 
 impl Interpreter<'_> {
     pub(super) async fn run_loop(&mut self, looped: &Loop) -> Result<Flow> {
+        self.loops.enter_loop(self.compiled.body.fragment_count);
         let outcome = match &looped.kind {
             LoopKind::While(condition) => return self.while_loop(looped, condition.as_ref()).await,
             LoopKind::Integers(range) => self.integer_loop(looped, range).await?,
@@ -54,7 +55,9 @@ impl Interpreter<'_> {
 
     /// Runs the steps of a loop once. Returns None if the loop goes on, and otherwise what follows it.
     async fn iterate(&mut self, looped: &Loop) -> Result<Option<Flow>> {
-        self.execution().check_interrupts().await?;
+        if self.loops.is_check_due() {
+            self.execution().check_interrupts().await?;
+        }
         Ok(match self.steps(&looped.steps).await? {
             Flow::Next => None,
             Flow::Jump(Jump::Continue(label)) if label == looped.label => None,
@@ -65,10 +68,17 @@ impl Interpreter<'_> {
 
     async fn while_loop(&mut self, looped: &Loop, condition: Option<&Expression>) -> Result<Flow> {
         loop {
-            if let Some(condition) = condition
-                && !self.condition(condition).await?
-            {
-                return Ok(Flow::Next);
+            if let Some(condition) = condition {
+                let goes_on = match self.cached_condition(condition) {
+                    Some(holds) => holds,
+                    None => {
+                        self.loops.note_general_work();
+                        self.condition(condition).await?
+                    }
+                };
+                if !goes_on {
+                    return Ok(Flow::Next);
+                }
             }
             if let Some(flow) = self.iterate(looped).await? {
                 return Ok(flow);

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `control`, `loops` | blocks, conditions and jumps; all loops |
 //! | `expressions`, `assignments`, `appends` | read and write variables |
+//! | `calls`, `loop_cache` | evaluate calls of functions, and the expressions of loops, without a query or a lookup |
 //! | `statements`, `dynamic`, `cursors` | SQL statements and their rows; EXECUTE; cursors |
 //! | `writes`, `positioned` | compute the values of a write without a query; WHERE CURRENT OF |
 //! | `errors` | RAISE, handlers and diagnostics |
@@ -16,11 +17,13 @@
 
 mod appends;
 mod assignments;
+mod calls;
 mod control;
 mod cursors;
 mod dynamic;
 mod errors;
 mod expressions;
+mod loop_cache;
 mod loops;
 mod memory;
 mod positioned;
@@ -42,11 +45,14 @@ use crate::routine::formula::BodyKind;
 use crate::routine::values::record_of;
 use crate::trigger_call::TriggerCall;
 use cursors::Cursors;
+use loop_cache::LoopCache;
 use memory::Memory;
 use model::routine::{Language, Routine};
 use model::{Error, Result, Value};
 use results::ResultRows;
+use sql_cluster::Schema;
 use sql_cluster::rules::Rules;
+use std::sync::Arc;
 use zones::TimeZone;
 
 /// The way in which a step or a list of steps has ended, other than by an error.
@@ -70,6 +76,7 @@ pub(super) struct Interpreter<'a> {
     /// The errors whose handlers are running, innermost last.
     handled: Vec<Error>,
     memory: Memory,
+    loops: LoopCache,
     /// The rows of the last statement.
     row_count: u64,
     /// The rows that all statements have changed.
@@ -98,6 +105,7 @@ impl<'a> Interpreter<'a> {
             returned: None,
             handled: Vec::new(),
             memory: Memory::default(),
+            loops: LoopCache::default(),
             row_count: 0,
             changed: 0,
             line: 1,
@@ -132,7 +140,7 @@ impl<'a> Interpreter<'a> {
     pub async fn run(&mut self) -> Result<()> {
         let compiled = self.compiled;
         if !compiled.needs_of_types.is_empty() {
-            self.execution().cluster.schema().authorize(&compiled.needs_of_types)?;
+            self.schema().authorize(&compiled.needs_of_types)?;
         }
         match self.block(&compiled.body.block).await {
             Err(error) if !self.is_basic() => Err(self.with_context(error)),
@@ -146,12 +154,21 @@ impl<'a> Interpreter<'a> {
 
     /// The execution of a statement of the body that has no placeholders.
     fn execution(&self) -> Execution<'_> {
-        self.scope.execution(&self.routine.body, &[])
+        self.execution_of(&self.routine.body, &[])
+    }
+
+    fn execution_of<'s>(&'s self, text: &'s str, params: &'s [Value]) -> Execution<'s> {
+        self.loops.invalidate();
+        self.scope.execution(text, params)
+    }
+
+    fn schema(&self) -> Arc<dyn Schema> {
+        self.scope.cluster().schema()
     }
 
     /// The session's time zone, which a statement of the body may change.
     fn zone(&self) -> TimeZone {
-        self.execution().cluster.schema().time_zone()
+        self.schema().time_zone()
     }
 
     fn name_of(&self, variable: usize) -> &'a str {

@@ -24,7 +24,7 @@ impl Interpreter<'_> {
         let (Source::Sql(sql), false) = (source, self.compiled.body.positioned.is_empty()) else { return Ok(None) };
         let bound = self.with_environment(|environment| self.compiled.statement(sql, environment))?;
         let Statement::Query(mut query) = bound.tree.clone() else { return Ok(None) };
-        let Some(table) = self.add_key(&mut query, &*self.execution().cluster.schema()) else { return Ok(None) };
+        let Some(table) = self.add_key(&mut query, &*self.schema()) else { return Ok(None) };
         let inputs = Inputs::read(&bound.reads.inputs, &self.variables, self.zone())?;
         match self.execute_bound(&Statement::Query(query), inputs, &self.routine.body, &|_| Ok(())).await? {
             StatementResult::Rows(set) => Ok(Some((set, table))),
@@ -76,7 +76,7 @@ impl Interpreter<'_> {
             Statement::Delete(it) => (&it.table, &it.alias, &[][..], &mut it.selection),
             _ => return Err(Error::new(Code::Unsupported, "WHERE CURRENT OF is not supported in this statement")),
         };
-        let schema = self.execution().cluster.schema();
+        let schema = self.schema();
         let table = NameResolver { schema: &*schema, text: &self.routine.body }.table(name)?;
         let mut assigned = assignments.iter().filter_map(|(name, _)| table.column_position(&name.text));
         if table.has_hidden_key() || assigned.any(|at| table.primary_key.contains(&at)) {

@@ -149,7 +149,7 @@ impl Interpreter<'_> {
 
     fn converted(&self, row: Vec<Scalar>) -> Result<Vec<Value>> {
         self.check_width(row.len())?;
-        let schema = self.execution().cluster.schema();
+        let schema = self.schema();
         let (zone, typed) = (schema.time_zone(), row.into_iter().zip(&self.result.types));
         let converted = |(mut scalar, ty): (Scalar, &ColumnType)| {
             schema.prepare_assignment(&mut scalar.value, *ty)?;

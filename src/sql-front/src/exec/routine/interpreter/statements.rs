@@ -2,12 +2,16 @@
 
 use super::Interpreter;
 use super::assignments::Change;
+use super::writes::with_computed_values;
 use crate::body::datum::Datum;
 use crate::body::{Destination, Fragment, Source, Target};
 use crate::dml::RowCheck;
+use crate::exec::routine::cached_plans::Template;
+use crate::exec::routine::nested_statements::Nested;
 use crate::expand::overloads::resolve_procedure;
 use crate::expand::variables::Input;
 use crate::program::variable_of_placeholder;
+use crate::routine::compiled::Bound;
 use crate::routine::formula::Inputs;
 use crate::routine::typed::{cast_overloaded_arguments, convert_reals, with_variable_casts};
 use crate::routine::values::first_row;
@@ -19,12 +23,37 @@ use model::{Code, ColumnType, Error, Result, TransactionModes, Value, sqlstate};
 use sql_cluster::result::{RowSet, StatementResult};
 use sql_syntax::Name;
 use sqlparser::ast::Expr;
+use std::fmt::Write;
+use std::sync::Arc;
+use zones::TimeZone;
 
 /// A longer array is put into a statement as a string, because each element of `ARRAY[...]` is an expression to plan.
 const ARRAY_ELEMENTS_MAX: usize = 1_000;
 
 fn is_query(statement: &Statement) -> bool {
     matches!(statement.main(), Statement::Query(_) | Statement::Explain { .. })
+}
+
+fn spell_long_arrays(inputs: &mut Inputs) {
+    for (value, ty) in inputs.values.iter_mut().zip(&inputs.types) {
+        if let Value::Array(items) = &*value
+            && items.len() > ARRAY_ELEMENTS_MAX
+        {
+            *value = Value::Text(model::array::to_text(items, ty.scalar() == ColumnType::Real));
+        }
+    }
+}
+
+/// Identifies a statement with its computed values and its casts, which depend on the types of inputs and on NULLs.
+fn plan_key(id: u64, computed: &[(usize, Expr)], inputs: &Inputs) -> String {
+    let mut key = String::with_capacity(64);
+    // Writing to a string cannot fail.
+    _ = write!(key, "{id}");
+    computed.iter().for_each(|(at, _)| _ = write!(key, " {at}"));
+    for (value, ty) in inputs.values.iter().zip(&inputs.types) {
+        _ = write!(key, "{}{ty}", if value.is_null() { '?' } else { ',' });
+    }
+    key
 }
 
 impl Interpreter<'_> {
@@ -36,33 +65,72 @@ impl Interpreter<'_> {
         text: &str,
         check: RowCheck<'_>,
     ) -> Result<StatementResult> {
-        let mut typed = with_variable_casts(statement, &inputs.types, &inputs.values)?;
-        let schema = self.execution().cluster.schema();
-        convert_reals(&mut typed, &inputs.types, &inputs.values, &*schema)?;
-        if let Statement::Call(call) = &mut typed {
-            cast_overloaded_arguments(call, &inputs.types, &inputs.values, &*schema)?;
-        }
-        for (value, ty) in inputs.values.iter_mut().zip(&inputs.types) {
-            if let Value::Array(items) = &*value
-                && items.len() > ARRAY_ELEMENTS_MAX
-            {
-                *value = Value::Text(model::array::to_text(items, ty.scalar() == ColumnType::Real));
+        let typed = self.typed(statement, &inputs)?;
+        spell_long_arrays(&mut inputs);
+        self.execution_of(text, &inputs.values).execute_in_routine(Nested { check, ..Nested::plain(&typed) }).await
+    }
+
+    /// Like `execute_bound`, with a cached plan if it can have one. `id` identifies the statement, and `build` copies it
+    /// with the values at the positions `computed` replaced.
+    pub(super) async fn execute_cached(
+        &self,
+        nested: Nested<'_>,
+        (id, computed): (Option<u64>, &[(usize, Expr)]),
+        build: &(dyn Fn() -> Statement + Sync),
+        mut inputs: Inputs,
+    ) -> Result<StatementResult> {
+        let is_cacheable = match nested.statement {
+            Statement::Query(_) => true,
+            // The value of a REAL may become a part of the statement.
+            Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
+                !inputs.types.contains(&ColumnType::Real)
             }
+            _ => false,
+        };
+        let Some(id) = id.filter(|_| is_cacheable) else {
+            return Box::pin(self.execute_bound(&build(), inputs, &self.routine.body, nested.check)).await;
+        };
+        spell_long_arrays(&mut inputs);
+        let execution = self.execution_of(&self.routine.body, &inputs.values);
+        let key = plan_key(id, computed, &inputs);
+        let template = Template { key: &key, build: &|| self.typed(&build(), &inputs) };
+        execution.execute_in_routine(Nested { template: Some(template), ..nested }).await
+    }
+
+    /// Returns a copy of a statement in which the values of its inputs keep their types.
+    fn typed(&self, statement: &Statement, Inputs { types, values }: &Inputs) -> Result<Statement> {
+        let (mut typed, schema) = (with_variable_casts(statement, types, values)?, self.schema());
+        convert_reals(&mut typed, types, values, &*schema)?;
+        if let Statement::Call(call) = &mut typed {
+            cast_overloaded_arguments(call, types, values, &*schema)?;
         }
-        let execution = self.scope.execution(text, &inputs.values);
-        execution.execute_in_routine(&typed, check).await
+        Ok(typed)
+    }
+
+    /// Binds a statement, and reads its inputs. Also returns the session's time zone.
+    pub(super) fn bind_statement(
+        &self,
+        sql: &Fragment<Statement>,
+    ) -> Result<(Arc<Bound<Statement>>, Inputs, TimeZone)> {
+        self.with_environment(|environment| {
+            let (bound, zone) = (self.compiled.statement(sql, environment)?, environment.schema.time_zone());
+            Inputs::read(&bound.reads.inputs, &self.variables, zone).map(|inputs| (bound, inputs, zone))
+        })
     }
 
     async fn execute(&self, source: &Source, check: RowCheck<'_>) -> Result<StatementResult> {
         match source {
             Source::Sql(sql) => {
-                let bound = self.with_environment(|environment| self.compiled.statement(sql, environment))?;
-                let mut inputs = Inputs::read(&bound.reads.inputs, &self.variables, self.zone())?;
-                let mut own = self.with_computed_values(&bound, &mut inputs);
+                let (bound, mut inputs, zone) = self.bind_statement(sql)?;
+                let computed = self.compute_values(&bound, &mut inputs, zone);
+                let build = || with_computed_values(&bound, &computed, &*self.schema());
                 if let Some(cursor) = self.compiled.body.positioned.get(&sql.id) {
-                    self.restrict_to_current_row(own.get_or_insert_with(|| bound.tree.clone()), *cursor, &mut inputs)?;
+                    let mut own = Box::new(build());
+                    self.restrict_to_current_row(&mut own, *cursor, &mut inputs)?;
+                    return Box::pin(self.execute_bound(&own, inputs, &self.routine.body, check)).await;
                 }
-                self.execute_bound(own.as_ref().unwrap_or(&bound.tree), inputs, &self.routine.body, check).await
+                let nested = Nested { check, ..Nested::plain(&bound.tree) };
+                self.execute_cached(nested, (bound.id, &computed), &build, inputs).await
             }
             Source::Utility(text) => self.execution().execute_dynamic(text, &[]).await,
             Source::Dynamic { command, arguments } => Box::pin(self.execute_command(command, arguments)).await,
@@ -80,6 +148,11 @@ impl Interpreter<'_> {
     pub(super) async fn run_statement(&mut self, source: &Source, destination: &Destination) -> Result<()> {
         let (sql, mut outputs) = (if let Source::Sql(sql) = source { Some(sql) } else { None }, Vec::new());
         if let Some(sql) = sql {
+            if matches!(destination, Destination::Discard) && Box::pin(self.perform_directly(sql)).await? {
+                self.row_count = 1;
+                self.set_found(true);
+                return Ok(());
+            }
             self.check_task_ids(&sql.tree, destination)?;
             outputs = self.output_arguments(sql)?;
         }
@@ -150,7 +223,7 @@ impl Interpreter<'_> {
             return Ok(Vec::new());
         }
         let bound = self.with_environment(|environment| self.compiled.statement(sql, environment))?;
-        let (Statement::Call(call), schema) = (&bound.tree, self.execution().cluster.schema()) else {
+        let (Statement::Call(call), schema) = (&bound.tree, self.schema()) else {
             return Ok(Vec::new());
         };
         if schema.routines_named(&call.name.text).iter().all(|callee| callee.outputs().next().is_none()) {
@@ -221,7 +294,7 @@ impl Interpreter<'_> {
         self.initialize(&compiled.body.block).await?;
         let (types, values): (Vec<ColumnType>, Vec<Value>) =
             self.variables.iter().filter_map(Datum::as_scalar).map(|scalar| (scalar.ty, scalar.value.clone())).unzip();
-        let execution = self.scope.execution(&self.routine.body, &values);
+        let execution = self.execution_of(&self.routine.body, &values);
         let (schema, mut typed) = (execution.cluster.schema(), Vec::with_capacity(statements.len()));
         for statement in statements {
             // Only task submissions need casts on variables: other statements convert them to the types of their
@@ -234,7 +307,7 @@ impl Interpreter<'_> {
             typed.push(statement);
         }
         let transaction = Statement::Transaction { modes: TransactionModes::default(), statements: typed };
-        let result = execution.execute_in_routine(&transaction, &|_| Ok(())).await?;
+        let result = execution.execute_in_routine(Nested::plain(&transaction)).await?;
         Ok(result.changed_rows())
     }
 }

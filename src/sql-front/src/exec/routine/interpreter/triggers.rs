@@ -55,7 +55,7 @@ impl<'a> Interpreter<'a> {
 
     fn set_trigger_variables(&mut self, call: &TriggerCall<'_>) -> Result<()> {
         let (first, trigger) = (self.set_trigger_rows(call)?, call.trigger);
-        let (schema, table) = self.execution().cluster.schema().split_name(&call.table.name);
+        let (schema, table) = self.schema().split_name(&call.table.name);
         let arguments = match &trigger.arguments[..] {
             [] => Value::Null,
             given => Value::Array(given.iter().cloned().map(Value::Text).collect()),

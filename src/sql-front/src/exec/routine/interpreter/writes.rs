@@ -1,6 +1,6 @@
 //! Computes the values of a write as an assignment would, with cached programs.
 //!
-//! `INSERT INTO audit VALUES (now(), to_jsonb(NEW))` then has only constants, so no query is planned for each call.
+//! `INSERT INTO audit VALUES (now(), to_jsonb(NEW))` then has only constants, so its plan does not depend on them.
 
 use super::Interpreter;
 use crate::program::variable_of_placeholder;
@@ -9,7 +9,7 @@ use crate::routine::formula::{Formula, Inputs};
 use crate::routine::typed::assigned_to_columns;
 use crate::statement::{Insert, OnConflict, Statement};
 use model::ColumnType;
-use model::program::Step;
+use sql_cluster::Schema;
 use sql_syntax::literal;
 use sqlparser::ast::Expr;
 use zones::TimeZone;
@@ -26,40 +26,60 @@ fn is_assigned_alike(from: ColumnType, to: ColumnType, zone: TimeZone) -> bool {
     }
 }
 
+/// Each computed value of a write, as its position in `assigned_to_columns` and the placeholder that replaces it.
+pub(super) type ComputedValues = Vec<(usize, Expr)>;
+
+/// Returns a copy of a statement with placeholders for its computed values.
+pub(super) fn with_computed_values(
+    bound: &Bound<Statement>,
+    values: &[(usize, Expr)],
+    schema: &dyn Schema,
+) -> Statement {
+    let (mut statement, formulas) = (bound.tree.clone(), bound.assigned.get().map_or(&[][..], Vec::as_slice));
+    let mut cells = assigned_to_columns(&mut statement, schema);
+    for (at, placeholder) in values {
+        // The schema may have changed since the statement was bound.
+        if let Some(((cell, ty), (formula, bound_ty))) = cells.get_mut(*at).zip(formulas.get(*at))
+            && ty == bound_ty
+            && formula.expr() == &**cell
+        {
+            **cell = placeholder.clone();
+        }
+    }
+    statement
+}
+
 impl Interpreter<'_> {
-    /// Returns a copy of an INSERT or UPDATE with further inputs in place of the values that need no query. An error is
-    /// left to the statement, which may not reach that value.
-    pub(super) fn with_computed_values(&self, bound: &Bound<Statement>, inputs: &mut Inputs) -> Option<Statement> {
+    /// Adds the values of an INSERT or UPDATE that need no query to its inputs. An error is left to the statement,
+    /// which may not reach that value.
+    pub(super) fn compute_values(
+        &self,
+        bound: &Bound<Statement>,
+        inputs: &mut Inputs,
+        zone: TimeZone,
+    ) -> ComputedValues {
         if self.is_basic() || !matches!(bound.tree, Statement::Insert(_) | Statement::Update(_)) {
-            return None;
+            return Vec::new();
         }
         let is_once_each = matches!(bound.tree, Statement::Insert(Insert { on_conflict: OnConflict::Fail, .. }));
-        let (mut statement, schema, zone) = (bound.tree.clone(), self.execution().cluster.schema(), self.zone());
-        let cells = assigned_to_columns(&mut statement, &*schema);
-        let formulas =
-            bound.assigned.get_or_init(|| cells.iter().map(|(value, _)| Formula::new(Expr::clone(value))).collect());
-        // The schema may have changed since the statement was bound.
-        if formulas.len() != cells.len() {
-            return None;
-        }
+        let formulas = bound.assigned.get_or_init(|| {
+            let mut statement = bound.tree.clone();
+            let cells = assigned_to_columns(&mut statement, &*self.schema());
+            cells.into_iter().map(|(value, ty)| (Formula::new(value.clone()), ty)).collect()
+        });
         let mut computed = Vec::new();
-        for ((cell, ty), formula) in cells.into_iter().zip(formulas) {
-            if variable_of_placeholder(cell).is_some() || literal::constant_value(cell).is_some() || !formula.is(cell) {
+        for (at, (formula, ty)) in formulas.iter().enumerate() {
+            if variable_of_placeholder(formula.expr()).is_some() || literal::constant_value(formula.expr()).is_some() {
                 continue;
             }
-            let program = formula.program(&inputs.types, self.rules.in_zone(zone), self.compiled.kind);
-            let is_random =
-                program.steps.iter().flat_map(|it| &it.steps).any(|it| matches!(it, Step::Random | Step::NewUuid));
-            if (is_once_each || !is_random)
-                && let Some(Ok(value)) = self.compute_locally(formula, inputs, zone)
-                && is_assigned_alike(value.ty, ty, zone)
+            let program = self.program(formula, inputs, zone);
+            if (is_once_each || !program.is_random())
+                && let Some(Ok(value)) = self.run_program(&program, &inputs.values)
+                && is_assigned_alike(value.ty, *ty, zone)
             {
-                computed.push((cell, value));
+                computed.push((at, value));
             }
         }
-        for (cell, value) in computed {
-            *cell = inputs.add(value);
-        }
-        Some(statement)
+        computed.into_iter().map(|(at, value)| (at, inputs.add(value))).collect()
     }
 }

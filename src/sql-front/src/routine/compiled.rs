@@ -76,7 +76,7 @@ pub(crate) struct Bound<T> {
     pub assigned: OnceLock<Vec<(Formula, ColumnType)>>,
     /// For PERFORM, its only expression.
     pub performed: OnceLock<Option<Formula>>,
-    /// Tells it from all others in this process; None if it is bound anew each time.
+    /// Tells it from all others in this process; None if it is bound again each time.
     pub id: Option<u64>,
     definitions_version: u64,
     path: Option<SearchPath>,

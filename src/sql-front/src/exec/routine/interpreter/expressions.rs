@@ -154,7 +154,7 @@ impl Interpreter<'_> {
 
     /// The row of an expression's query; NULLs if it has none.
     async fn only_row(&self, query: &Statement, id: Option<u64>, inputs: Inputs) -> Result<Record> {
-        match self.execute_cached(Nested::plain(query), (id, &[]), &|| query.clone(), inputs).await? {
+        match self.execute_cached(Nested::plain(query), id, &[], &|| query.clone(), inputs).await? {
             StatementResult::Rows(set) if set.count <= 1 => first_row(&set),
             _ => {
                 let message = "an expression returned more than one row";

@@ -75,7 +75,8 @@ impl Interpreter<'_> {
     pub(super) async fn execute_cached(
         &self,
         nested: Nested<'_>,
-        (id, computed): (Option<u64>, &[(usize, Expr)]),
+        id: Option<u64>,
+        computed: &[(usize, Expr)],
         build: &(dyn Fn() -> Statement + Sync),
         mut inputs: Inputs,
     ) -> Result<StatementResult> {
@@ -130,7 +131,7 @@ impl Interpreter<'_> {
                     return Box::pin(self.execute_bound(&own, inputs, &self.routine.body, check)).await;
                 }
                 let nested = Nested { check, ..Nested::plain(&bound.tree) };
-                self.execute_cached(nested, (bound.id, &computed), &build, inputs).await
+                self.execute_cached(nested, bound.id, &computed, &build, inputs).await
             }
             Source::Utility(text) => self.execution().execute_dynamic(text, &[]).await,
             Source::Dynamic { command, arguments } => Box::pin(self.execute_command(command, arguments)).await,

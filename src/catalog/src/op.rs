@@ -55,6 +55,8 @@ pub const FORMAT_17: Format = Format(17);
 pub const FORMAT_WITH_DRAFTS: Format = Format(18);
 /// Cluster format version 19. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
 pub const FORMAT_19: Format = Format(19);
+/// Cluster format version 20. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
+pub const FORMAT_20: Format = Format(20);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -316,7 +318,7 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
-            Op::SchemaPrepare { change, .. } if change.needs_format_19() => FORMAT_19,
+            Op::SchemaPrepare { change, .. } if change.needs_format_20() => FORMAT_20,
             Op::SchemaPrepare { change, .. } if change.needs_format_18() => FORMAT_WITH_DRAFTS,
             Op::SchemaPrepare { change, .. } if change.records_rules() => FORMAT_17,
             Op::SchemaPrepare { change, .. } if change.creates_ordered_sequence() => FORMAT_17,

@@ -111,7 +111,7 @@ pub enum SchemaChange {
     },
     /// Never part of a batch or a draft. Since format 18.
     Database(DatabaseChange),
-    /// Only part of a batch. Since format 19.
+    /// Only part of a batch. Since format 20.
     Readers {
         relation: String,
         change: ReadersChange,

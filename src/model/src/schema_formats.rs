@@ -75,8 +75,8 @@ impl SchemaChange {
         })
     }
 
-    /// Whether a part of this batch needs format 19.
-    pub fn needs_format_19(&self) -> bool {
+    /// Whether a part of this batch needs format 20.
+    pub fn needs_format_20(&self) -> bool {
         self.parts().iter().any(|part| matches!(part, Self::Readers { .. }))
     }
 

@@ -213,7 +213,7 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
         false
     }
     /// Whether a relation can be renamed, or lose columns, while views read it.
-    fn supports_format_19(&self) -> bool {
+    fn supports_format_20(&self) -> bool {
         false
     }
     /// When the caller's queries shuffle rows between replicasets. Never, until all instances can.

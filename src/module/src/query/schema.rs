@@ -234,8 +234,8 @@ impl Schema for CatalogSchema {
         catalog::transactions::is_draft_version(self.state.schema.version)
     }
 
-    fn supports_format_19(&self) -> bool {
-        self.state.format >= catalog::op::FORMAT_19
+    fn supports_format_20(&self) -> bool {
+        self.state.format >= catalog::op::FORMAT_20
     }
 
     fn supports_table_locks(&self) -> bool {

@@ -56,7 +56,7 @@ pub(crate) fn with_readers(
     engine: &dyn QueryEngine,
 ) -> Result<SchemaChange> {
     let first = change.parts().iter().find(|part| Effect::of(part).is_some());
-    let Some(relation) = first.filter(|_| schema.supports_format_19()).map(SchemaChange::object_name) else {
+    let Some(relation) = first.filter(|_| schema.supports_format_20()).map(SchemaChange::object_name) else {
         return Ok(change);
     };
     let all = schema.views();
@@ -88,12 +88,12 @@ pub(crate) fn with_readers(
 pub(crate) fn is_outdated(change: &SchemaChange, cluster: &dyn Cluster) -> bool {
     // The earlier parts of a batch may drop views or reuse names, so only its first relation is sure to be meant.
     let mut own_parts = change.parts().iter().take_while(|part| part.object_name() == change.object_name());
-    if change.needs_format_19() || !own_parts.any(|part| Effect::of(part).is_some()) {
+    if change.needs_format_20() || !own_parts.any(|part| Effect::of(part).is_some()) {
         return false;
     }
     let newest = cluster.admit(&|_| Ok(Vec::new())).map(|()| cluster.schema());
     let reads = |view: &Arc<View>| view.uses.iter().any(|used| used == change.object_name());
-    newest.is_ok_and(|schema| schema.supports_format_19() && schema.views().iter().any(reads))
+    newest.is_ok_and(|schema| schema.supports_format_20() && schema.views().iter().any(reads))
 }
 
 /// Returns the changes that drop views with all that read them, and the names of both.

@@ -70,8 +70,8 @@ impl Schema for MemorySchema {
         self.state.format >= ::catalog::op::FORMAT_14
     }
 
-    fn supports_format_19(&self) -> bool {
-        self.state.format >= ::catalog::op::FORMAT_19
+    fn supports_format_20(&self) -> bool {
+        self.state.format >= ::catalog::op::FORMAT_20
     }
 
     fn supports_format_17(&self) -> bool {

@@ -387,7 +387,7 @@ pub(crate) fn random_logs(count: usize) -> impl Iterator<Item = Vec<[u8; 4]>> {
 #[test]
 fn random_logs_exercise_every_operation() {
     let mut seen: BTreeMap<String, [u32; 2]> = BTreeMap::new();
-    for bytes in random_logs(200) {
+    for bytes in random_logs(400) {
         let (_, log, outcomes) = run(&bytes);
         for (entry, outcome) in log.iter().zip(outcomes) {
             let name = format!("{:?}", entry.op);

@@ -318,7 +318,7 @@ COVERED_BY = {
 HARMLESS = """AlterTable Batch Comment SetComment Sequence Create(Table|Index|View|Sequence|Routine|Extension)
     Drop(Index|View|Sequence|Routine|Extension|NotNull|Check|ForeignKey) Rename(Routine|Index|Constraint|View)
     Set(Default|NotNull|Durability|Domain) Add(Check|ForeignKey|GlobalUnique|UniqueUsingIndex) RequestValidation
-    MarkValid MarkNotValid backup backup_step bucket_id cancel create_index create_table
+    MarkValid MarkNotValid Readers backup backup_step bucket_id cancel create_index create_table
     crud.(count|cut_rows|get|len|max|min|select)
     export_rows help load options plan queries reset_statements role.(configure|status) rotate_secret
     schedule.(drop|pause|resume) set_setting settings sizes start status

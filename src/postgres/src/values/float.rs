@@ -55,6 +55,11 @@ impl Magnitude {
         exact().unwrap_or(true)
     }
 
+    fn is_read_from(self, decimal: Scaled) -> bool {
+        let text = format!("{}e{}", decimal.digits, decimal.exponent);
+        if self.is_real { text.parse() == Ok(self.value as f32) } else { text.parse() == Ok(self.value) }
+    }
+
     /// Returns the shortest digits that identify the float. Unlike Rust, PostgreSQL avoids a decimal that is halfway
     /// to the next float, and takes the even one of two decimals that are equally near.
     fn shortest(self, scratch: &mut Vec<u8>) -> Scaled {
@@ -63,7 +68,9 @@ impl Magnitude {
         let (significand, exponent) = self.to_binary();
         let is_tie = exponent + significand.trailing_zeros() as i32 == decimal.exponent - 1;
         if is_tie && decimal.exponent < 0 {
-            return self.to_decimal(Some(count), scratch);
+            // Below a power of two the floats are twice as dense, so the even decimal may belong to another one.
+            let even = self.to_decimal(Some(count), scratch);
+            return if significand.is_power_of_two() && !self.is_read_from(even) { decimal } else { even };
         }
         while !self.is_nearest_to(decimal) && count < 17 {
             count += 1;

@@ -45,6 +45,14 @@ pub use run::spill::{ResultFile, SpillFolder};
 use session::Session;
 use std::sync::LazyLock;
 
+/// What a `Planner` needs to know about the plans that the engine takes.
+pub mod planning {
+    pub use crate::plan::semantics::evaluation_order::guard_with_case;
+    pub use crate::plan::semantics::materialize::{NAME_PREFIX as MATERIALIZED_PREFIX, is_self_contained};
+    pub use crate::plan::unnest::{PARTIAL_FUNCTION, outer_columns_of};
+    pub use crate::session::Planner;
+}
+
 /// The decoders of stored tuples and of frames, exported for tests that feed them arbitrary bytes.
 pub mod decoders {
     pub use crate::run::decode::Decoder;

@@ -47,7 +47,9 @@ use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::planner::ContextProvider;
 use datafusion::logical_expr::planner::ExprPlanner;
+use datafusion::logical_expr::{AggregateUDF, ScalarUDF};
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use datafusion::optimizer::{AnalyzerRule, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -87,6 +89,23 @@ const BATCH_ROWS: usize = 8192;
 pub struct Session {
     state: SessionState,
     runtime: RuntimeEnv,
+    planner: Option<Arc<dyn Planner>>,
+}
+
+/// Builds finished logical plans, in place of `resolve`, `rewrite`, DataFusion's SQL planner and the passes on types.
+pub trait Planner: Send + Sync {
+    /// The functions that its plans call, beside the engine's.
+    fn functions(&self) -> (Vec<Arc<ScalarUDF>>, Vec<Arc<AggregateUDF>>);
+
+    /// Returns the plan of a query, and the names of its columns. `names` has the tables and the engine's functions.
+    ///
+    /// Errors: name and type errors.
+    fn plan(
+        &self,
+        names: &dyn ContextProvider,
+        schema: &dyn Schema,
+        query: &Query,
+    ) -> Result<(LogicalPlan, Vec<String>)>;
 }
 
 /// Plans have one partition and no RepartitionExec: parallelism comes from the cluster, and other threads serve other
@@ -179,6 +198,11 @@ fn parser_options() -> ParserOptions {
 
 impl Session {
     pub fn new() -> Self {
+        Self::with_planner(None)
+    }
+
+    pub fn with_planner(planner: Option<Arc<dyn Planner>>) -> Self {
+        let (own_functions, own_aggregates) = planner.as_ref().map(|it| it.functions()).unwrap_or_default();
         // Only the operators that `run::spill` selects may spill. Each gets a disk manager of its own.
         let disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled);
         let runtime = RuntimeEnvBuilder::new().with_disk_manager_builder(disk).build().unwrap_or_default();
@@ -187,13 +211,13 @@ impl Session {
         let functions = builder.scalar_functions().get_or_insert_default();
         functions.retain(|function| !REMOVED_FUNCTIONS.contains(&function.name()));
         functions.iter_mut().for_each(|function| *function = with_size_limit(function));
-        functions.extend(scalar_functions());
+        functions.extend(scalar_functions().into_iter().chain(own_functions));
         let windows = builder.window_functions().get_or_insert_default();
         windows.iter_mut().for_each(|function| *function = adapt_window_function(function));
         let aggregates = builder.aggregate_functions().get_or_insert_default();
-        aggregates.extend(aggregate_functions());
+        aggregates.extend(aggregate_functions().into_iter().chain(own_aggregates));
         aggregates.iter_mut().for_each(|function| *function = with_budget_checks(function));
-        Self { state: builder.build(), runtime }
+        Self { state: builder.build(), runtime, planner }
     }
 
     /// Returns the names of the scalar, aggregate and window functions, in this order.
@@ -225,6 +249,9 @@ impl Session {
         purpose: Purpose<'_>,
         products: &ProductScale,
     ) -> Result<(LogicalPlan, Vec<Output>, Vec<SharedSubplan>)> {
+        if let Some(planner) = &self.planner {
+            return self.plan_with(&**planner, schema, query);
+        }
         let (params, placeholders): (&[Value], _) = match purpose {
             Purpose::Statement(params) => (params, None),
             Purpose::Cache(parameters) => (&[], Some(parameters)),
@@ -282,6 +309,28 @@ impl Session {
                 return Ok((finish(plan)?, outputs, shared));
             }
         }
+    }
+
+    fn plan_with(
+        &self,
+        planner: &dyn Planner,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+    ) -> Result<(LogicalPlan, Vec<Output>, Vec<SharedSubplan>)> {
+        let names = CatalogContext {
+            shared: &[],
+            state: &self.state,
+            schema: schema.clone(),
+            catalog: &QueryCatalog::new(schema.clone()),
+            planners: &[],
+            scans: Arc::default(),
+            interpreted: &[],
+            params: &[],
+            apply_rules: &Ok,
+        };
+        let (plan, columns) = planner.plan(&names, &**schema, query)?;
+        check_column_count(&plan).map_err(from_datafusion_error)?;
+        Ok((plan, columns.into_iter().map(Output::with_same_planner_name).collect(), Vec::new()))
     }
 
     /// Applies our passes to a plan from DataFusion's planner.

@@ -214,6 +214,11 @@ impl Engine {
         }
     }
 
+    /// Plans all queries with another planner. So far only tests do.
+    pub fn with_planner(self, planner: Arc<dyn crate::session::Planner>) -> Self {
+        Self { session: Session::with_planner(Some(planner)), ..self }
+    }
+
     /// Lets sorts, aggregates, joins and shuffles spill to a folder. Without one, they fail when they exceed their memory.
     pub fn with_spill_folder(self, folder: Option<SpillFolder>) -> Self {
         Self { spill_folder: folder.map(Arc::new), ..self }

@@ -9,9 +9,7 @@
 //! from names: it would take `sum(CAST(a AS BIGINT))` and `sum(a)` for one column.
 
 use crate::errors::to_datafusion_error;
-use crate::functions::{
-    Function, arrays, bytes, call, casts, interval_text, intervals, nullable, rows, wrong_types_error,
-};
+use crate::functions::{Function, arrays, call, casts, interval_text, intervals, nullable, rows, wrong_types_error};
 use crate::limits::value_size::LimitedStringBuilder;
 use crate::types::{
     TYPE_MARK, arrow_type, column_type_from_metadata, column_type_of, parse_type, type_text, with_type_mark,
@@ -241,7 +239,7 @@ pub fn to_text(array: &ArrayRef) -> DfResult<ArrayRef> {
         DataType::List(_) => arrays::format_arrays(array)?,
         DataType::Struct(_) => rows::format_rows(array.as_struct())?,
         ty if ty.is_binary() => {
-            let shown = |bytes: &[u8]| format!("\\x{}", bytes::hex(bytes));
+            let shown = |bytes: &[u8]| format!("\\x{}", scalar::byte_formats::hex(bytes));
             let values = cast(array, &DataType::BinaryView)?;
             Arc::new(values.as_binary_view().iter().map(|bytes| bytes.map(shown)).collect::<StringViewArray>())
         }

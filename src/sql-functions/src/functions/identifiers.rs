@@ -10,6 +10,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ScalarFunctionArgs, ScalarUDF};
 use model::{Code, Error};
+use scalar::quoting::first_identifier;
 use std::sync::Arc;
 
 const NAME: &str = "parse_ident";
@@ -31,7 +32,7 @@ fn run(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         let (name, is_strict) = (names.value(row), args.get(1).is_none_or(|strict| strict.as_boolean().value(row)));
         let mut rest = name;
         loop {
-            let (part, after) = first_part(rest.trim_ascii_start()).ok_or_else(|| invalid(name))?;
+            let (part, after) = first_identifier(rest.trim_ascii_start()).ok_or_else(|| invalid(name))?;
             parts.reserve(part.len())?;
             parts.builder.append_value(part);
             lengths[row] += 1;
@@ -43,20 +44,6 @@ fn run(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         }
     }
     Ok(Arc::new(build_list_array(parts.finish(), OffsetBuffer::from_lengths(lengths), nulls)?))
-}
-
-/// Returns the identifier at the start of a text, and the rest of the text.
-fn first_part(text: &str) -> Option<(String, &str)> {
-    let Some(quoted) = text.strip_prefix('"') else {
-        let begins = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
-        let end = text.find(|c: char| !begins(c) && !c.is_ascii_digit() && c != '$').unwrap_or(text.len());
-        return text.starts_with(begins).then(|| (text[..end].to_ascii_lowercase(), &text[end..]));
-    };
-    let mut end = quoted.find('"')?;
-    while quoted[end + 1..].starts_with('"') {
-        end += 2 + quoted[end + 2..].find('"')?;
-    }
-    (end > 0).then(|| (quoted[..end].replace("\"\"", "\""), &quoted[end + 1..]))
 }
 
 fn invalid(name: &str) -> datafusion::error::DataFusionError {

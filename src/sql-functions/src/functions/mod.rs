@@ -49,7 +49,6 @@ mod null_counts;
 mod numeric;
 pub mod ordered_set;
 pub mod periods;
-mod posix;
 pub mod quantified;
 mod quoting;
 pub mod ranks;

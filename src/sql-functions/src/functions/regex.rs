@@ -3,7 +3,6 @@
 
 use crate::errors::to_datafusion_error;
 use crate::functions::matches::{NUMBER, TEXT, coerce_prefix, number_at_least, start_offset};
-use crate::functions::posix::{self, Groups};
 use crate::functions::rust_regex::RustRegex;
 use crate::functions::{Function, each_row, text, wrong_types_error};
 use crate::limits::check_budget;
@@ -13,6 +12,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ScalarFunctionArgs, ScalarUDF};
 use model::{Code, Error, sqlstate};
+use scalar::posix::{self, Groups};
 use sql_syntax::patterns::POSIX_MARK;
 use std::cell::Cell;
 use std::collections::hash_map::Entry;
@@ -268,10 +268,7 @@ fn replace<'a>(
     Ok(())
 }
 
-/// The sizes in bytes by which compiled patterns are classified. The last one is also the maximum in a query.
-const SIZES: [usize; 8] = [1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 1 << 20, 4 << 20, 10 << 20];
 /// The approximate size of one state of a compiled pattern.
-const STATE_BYTES: usize = 16;
 const POSIX_STATE_BYTES: usize = 128;
 
 /// The size of a compiled pattern, as upper estimates.
@@ -288,23 +285,8 @@ impl PatternSize {
         if let Some(Ok(regex)) = marked.map(|pattern| compile_posix(pattern, flags)) {
             return Ok(Self { bytes: regex.state_count() * POSIX_STATE_BYTES, states: 0 });
         }
-        let (pattern, ignores_whitespace) = (marked.unwrap_or(pattern), flags.contains('x'));
-        let size_class = |is_unicode: bool| {
-            let mut builder = regex::bytes::RegexBuilder::new(pattern);
-            // Folding the case of Unicode classes is slow, and hardly changes their size.
-            builder.unicode(is_unicode).case_insensitive(!is_unicode).ignore_whitespace(ignores_whitespace);
-            for bytes in SIZES {
-                match builder.size_limit(bytes).build() {
-                    Ok(_) => return Ok(bytes),
-                    Err(regex::Error::CompiledTooBig(_)) => {}
-                    Err(_) => return Err(invalid_pattern()),
-                }
-            }
-            Err(light::planner::unsupported("its regular expression is too large"))
-        };
-        let bytes = size_class(true)?;
-        // A Unicode class such as `\w` has hundreds of states, but only one of them is active at a time.
-        Ok(Self { bytes, states: size_class(false).unwrap_or(bytes) / STATE_BYTES })
+        let size = scalar::regex_size::RegexSize::of(marked.unwrap_or(pattern), flags.contains('x'))?;
+        Ok(Self { bytes: size.bytes, states: size.states })
     }
 }
 

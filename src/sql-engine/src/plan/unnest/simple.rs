@@ -11,6 +11,9 @@ use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Ope
 use generics::Tree;
 use std::collections::HashSet;
 
+/// The name under which a `Planner` calls anything that fails for some values.
+pub const PARTIAL_FUNCTION: &str = "evaluate";
+
 /// Whether an expression contains a subquery.
 pub fn has_subquery(expr: &Expr) -> bool {
     expr.exists(&mut |part| Ok(subquery_of(part).is_some())).unwrap_or(true)
@@ -139,6 +142,7 @@ fn has_partial_function(node: &LogicalPlan) -> bool {
         Expr::Cast(cast) => is_text(&cast.expr) && !is_text(part),
         Expr::ScalarFunction(call) => match (call.func.name(), &call.args[..]) {
             ("decimal_divide" | "float_divide", [_, divisor]) => divisor.any_column_refs(),
+            (PARTIAL_FUNCTION, _) => true,
             ("convert_to", [value, ..]) => is_text(value) && !is_text(part),
             _ => false,
         },

@@ -1,21 +1,8 @@
 //! `to_char`, `to_date`, `to_timestamp` and `to_number`, with PostgreSQL's templates.
 //!
-//! | module                        | purpose                                                    |
-//! |-------------------------------|------------------------------------------------------------|
-//! | `fields`, `numbers`           | parse templates of dates and times, and of numbers         |
-//! | `write_time`                  | formats dates, times and intervals                         |
-//! | `read_time`, `parsed_time`    | parse a string into fields, and combine them into a time   |
-//! | `write_number`, `read_number` | format and parse numbers                                   |
+//! These are the kernels over Arrow's arrays. `scalar::templates` does most of the work.
 
-mod fields;
-mod numbers;
-mod parsed_time;
 mod read_number;
-mod read_time;
-#[cfg(test)]
-mod tests;
-mod write_number;
-mod write_time;
 
 use crate::errors::to_datafusion_error;
 use crate::functions::convert::convert_array;
@@ -33,11 +20,12 @@ use datafusion::arrow::datatypes::{
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use datafusion::scalar::ScalarValue;
-use fields::TimeTemplatePart;
 use model::{ColumnType, Value};
-use numbers::NumberTemplate;
+use scalar::templates::fields::TimeTemplatePart;
+use scalar::templates::numbers::NumberTemplate;
+use scalar::templates::write_time::TimeParts;
+use scalar::templates::{fields, read_time, write_number};
 use std::sync::Arc;
-use write_time::TimeParts;
 
 /// `to_date` and `to_timestamp` with a template. DataFusion's functions of these names take strftime patterns.
 pub const TO_DATE: &str = "date_by_template";

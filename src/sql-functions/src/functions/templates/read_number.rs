@@ -1,7 +1,7 @@
 //! Parses numbers by a template, for `to_number`.
 
-use crate::functions::templates::numbers::{NumberTemplate, NumberTemplatePart, SignPosition};
 use model::{Code, Decimal, Error, Result};
+use scalar::templates::numbers::{NumberTemplate, NumberTemplatePart, SignPosition};
 
 struct Reader<'a> {
     rest: &'a str,
@@ -84,6 +84,32 @@ impl Reader<'_> {
             // A trailing sign is read at its place in the template.
             Some('+' | '-') => {}
             _ => self.skip_if(|_| true),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_parsed_according_to_a_template() {
+        for (text, template, value) in [
+            ("12,454.8-", "99G999D9S", Some("-12454.8")),
+            ("-34,338,492.654,878", "99G999G999D999G999", Some("-34338492.654878")),
+            ("<564646.65>", "999999.99PR", Some("-564646.65")),
+            ("0.00001-", "9.999999S", Some("-0.00001")),
+            ("$1,234.56", "$9,999.99", Some("1234.56")),
+            ("1 234", "9 999", Some("1234")),
+            ("12.345", "99.9", Some("12.3")),
+            ("4 4 4", "9 9 9", Some("444")),
+            ("12.5", "99V9", Some("1.2")),
+            ("abc", "999", None),
+            ("12th", "99th", Some("12")),
+            ("+5", "SG9", Some("5")),
+        ] {
+            let read = read(text, &NumberTemplate::parse(template).unwrap());
+            assert_eq!(read.ok(), value.map(|value| value.parse::<Decimal>().unwrap()), "{text} by {template}");
         }
     }
 }

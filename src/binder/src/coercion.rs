@@ -1,0 +1,162 @@
+//! Converts an expression to another type, and finds the common type of several.
+//!
+//! A quoted literal is read as its new type at once, and a parameter without a type takes it.
+
+use crate::Binder;
+use crate::errors::{AMBIGUOUS_PARAMETER, invalid, mismatch};
+use model::{Result, Value, sqlstate};
+use scalar::call::IntoValue;
+use scalar::table::{CastContext, Kind};
+use scalar::types::Category;
+use scalar::{Base, Entry, Expr, Modifier, Operation, Type, builtins, text_format};
+
+enum Conversion {
+    None,
+    Call(&'static Entry),
+    ViaText,
+    OfElements,
+}
+
+fn conversion(source: &Type, target: &Type, context: CastContext) -> Option<Conversion> {
+    if source.is_same(target) {
+        return Some(Conversion::None);
+    }
+    if let Some(entry) = builtins().find_cast(source.base(), target.base()) {
+        return matches!(entry.kind, Kind::Cast(needed) if needed <= context).then_some(Conversion::Call(entry));
+    }
+    if let (Some(source), Some(target)) = (source.element(), target.element()) {
+        return conversion(source, target, context).map(|_| Conversion::OfElements);
+    }
+    let is_printed = context >= CastContext::Assignment && target.category() == Category::STRING;
+    let is_read = context == CastContext::Explicit && source.category() == Category::STRING;
+    (is_printed || is_read).then_some(Conversion::ViaText)
+}
+
+pub fn can_coerce(source: &Type, target: &Type, context: CastContext) -> bool {
+    source.is_unknown() || conversion(source, target, context).is_some()
+}
+
+pub fn is_implicit(source: &Type, target: &Type) -> bool {
+    can_coerce(source, target, CastContext::Implicit)
+}
+
+/// The type of a CASE, a UNION and the like, which `form` names for messages. It has a modifier only if all types do.
+///
+/// Errors: `WrongType` for types of different categories.
+pub fn common_type<'t>(types: impl Iterator<Item = &'t Type> + Clone, form: &str) -> Result<Type> {
+    let mut known = types.clone().filter(|ty| !ty.is_unknown());
+    let Some(mut common) = known.next() else { return Ok(Type::TEXT) };
+    for ty in known {
+        if ty.category() != common.category() {
+            return Err(mismatch(format!("{form} types {common} and {ty} cannot be matched")));
+        }
+        if !common.is_preferred() && is_implicit(common, ty) && !is_implicit(ty, common) {
+            common = ty;
+        }
+    }
+    Ok(if types.into_iter().all(|ty| ty == common) { common.clone() } else { common.without_modifier() })
+}
+
+/// Like `common_type`; None unless all types can be converted to it.
+pub fn implicit_common_type<'t>(mut types: impl Iterator<Item = &'t Type> + Clone) -> Option<Type> {
+    let common = common_type(types.clone(), "").ok()?;
+    types.all(|ty| is_implicit(ty, &common)).then(|| common.without_modifier())
+}
+
+/// Values carry no types, so two records can only meet if their fields have the same ones.
+///
+/// Errors: `WrongType`.
+pub fn check_same_fields(first: &Type, second: &Type) -> Result<()> {
+    match (first, second) {
+        (Type::Array(first), Type::Array(second)) => check_same_fields(first, second),
+        (Type::Record(first), Type::Record(second)) => {
+            let pairs = || first.iter().zip(&**second);
+            if first.len() != second.len() || pairs().any(|(a, b)| !a.ty.is_same(&b.ty)) {
+                return Err(mismatch("the fields of two records have different types").with_hint("add casts to them"));
+            }
+            pairs().try_for_each(|(a, b)| check_same_fields(&a.ty, &b.ty))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Binder<'_> {
+    /// Errors: `WrongType` if the context allows no such cast; those of reading a literal.
+    pub(crate) fn coerce(&mut self, expr: Expr, target: &Type, context: CastContext) -> Result<Expr> {
+        let expr = if expr.ty.is_unknown() { self.give_type(expr, target)? } else { expr };
+        let Some(conversion) = conversion(&expr.ty, target, context) else {
+            let message = format!("cannot cast type {} to {target}", expr.ty);
+            return Err(match context {
+                CastContext::Assignment => mismatch(message).with_hint("add an explicit cast"),
+                _ => mismatch(message).with_sqlstate(sqlstate::CANNOT_COERCE),
+            });
+        };
+        check_same_fields(&expr.ty, target)?;
+        let converted = match conversion {
+            Conversion::None | Conversion::OfElements => expr,
+            // An integer gives its lowest bits, and a bit string its first ones, so the length cannot be applied later.
+            Conversion::Call(entry) if target.base() == Base::BIT && expr.ty.base() != Base::VARBIT => {
+                Expr::new(Operation::Call(entry), [expr], target.clone())
+            }
+            Conversion::Call(entry) => Expr::new(Operation::Call(entry), [expr], target.without_modifier()),
+            Conversion::ViaText => Expr::new(Operation::CastViaText, [expr], target.without_modifier()),
+        };
+        if converted.ty.is_same(target) && [Modifier::None, converted.ty.modifier()].contains(&target.modifier()) {
+            return Ok(converted);
+        }
+        if let (Some(source), Some(element)) = (converted.ty.element(), target.element()) {
+            let each = self.coerce(Expr::new(Operation::Subject, [], source.clone()), element, context)?;
+            return Ok(Expr::new(Operation::ForEach, [converted, each], target.clone()));
+        }
+        let entry = builtins().find_cast(target.base(), target.base());
+        let entry = entry.ok_or_else(|| mismatch(format!("the type {target} takes no modifier")))?;
+        let is_explicit = Expr::boolean(context == CastContext::Explicit);
+        Ok(Expr::new(Operation::Call(entry), [converted, is_explicit], target.clone()))
+    }
+
+    fn give_type(&mut self, expr: Expr, target: &Type) -> Result<Expr> {
+        let ty = target.without_modifier();
+        if let Operation::Parameter(position) = expr.operation {
+            let known = &mut self.parameters[position];
+            if !known.is_unknown() && !known.is_same(&ty) {
+                let message = format!("parameter ${} is used as {known} and as {ty}", position + 1);
+                return Err(invalid(AMBIGUOUS_PARAMETER, message).with_hint("add a cast"));
+            }
+            known.clone_from(&ty);
+        }
+        Ok(match (expr.as_constant(), target) {
+            (Some(Value::Text(text)), Type::Base(_, Modifier::LastUnit(unit))) => {
+                Expr::constant(model::interval::parse(text, *unit)?.into_value(), ty)
+            }
+            (Some(Value::Text(text)), _) => Expr::constant(text_format::read(text, &ty, self.style)?, ty),
+            _ => Expr { ty, ..expr },
+        })
+    }
+
+    /// A literal or a parameter that its context gives no type is text.
+    pub(crate) fn with_known_type(&mut self, expr: Expr) -> Result<Expr> {
+        if expr.ty.is_unknown() { self.give_type(expr, &Type::TEXT) } else { Ok(expr) }
+    }
+
+    pub(crate) fn coerce_in_place(&mut self, expr: &mut Expr, target: &Type) -> Result<()> {
+        let taken = std::mem::replace(expr, Expr::boolean(false));
+        *expr = self.coerce(taken, target, CastContext::Implicit)?;
+        Ok(())
+    }
+
+    /// Converts expressions to their common type, and returns it.
+    pub(crate) fn unify<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, form: &str) -> Result<Type> {
+        let exprs: Vec<&mut Expr> = exprs.into_iter().collect();
+        let common = common_type(exprs.iter().map(|expr| &expr.ty), form)?;
+        exprs.into_iter().try_for_each(|expr| self.coerce_in_place(expr, &common))?;
+        Ok(common)
+    }
+
+    /// Converts the argument of a form that needs one type, such as WHERE or LIMIT.
+    pub(crate) fn require(&mut self, expr: Expr, target: &Type, form: &str) -> Result<Expr> {
+        if !can_coerce(&expr.ty, target, CastContext::Assignment) {
+            return Err(mismatch(format!("argument of {form} must be type {target}, not type {}", expr.ty)));
+        }
+        self.coerce(expr, target, CastContext::Assignment)
+    }
+}

@@ -1,0 +1,145 @@
+//! Calls of aggregates and window functions. Each is taken out of its expression, which then reads a new column.
+//!
+//! An aggregate belongs to the innermost level whose columns it reads. So in `SELECT (SELECT max(t.a)) FROM t` it is
+//! the outer query that has one row.
+
+use super::calls::argument_list;
+use super::{is_repeatable, reads_any};
+use crate::Binder;
+use crate::errors::{WINDOWING_ERROR, invalid, malformed, refuse_present, unsupported};
+use crate::overloads::resolve_function;
+use crate::relation::{AggregateCall, Computed, SortKey, WindowCall};
+use crate::scope::Clause;
+use model::{Error, Result, sqlstate};
+use scalar::order::check_comparable;
+use scalar::table::Kind;
+use scalar::{ColumnId, Expr, Type};
+use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments};
+
+fn misused(name: &str, fault: &str) -> Error {
+    invalid(sqlstate::WRONG_OBJECT_TYPE, format!("{name} {fault}"))
+}
+
+/// Returns whether the arguments have DISTINCT, and their ORDER BY.
+fn argument_clauses(function: &ast::Function) -> Result<(bool, &[ast::OrderByExpr])> {
+    let FunctionArguments::List(list) = &function.args else { return Ok((false, &[])) };
+    let is_distinct = list.duplicate_treatment == Some(ast::DuplicateTreatment::Distinct);
+    match &list.clauses[..] {
+        clauses if !function.within_group.is_empty() && (is_distinct || !clauses.is_empty()) => {
+            Err(malformed("WITHIN GROUP cannot be combined with DISTINCT or another ORDER BY"))
+        }
+        [] => Ok((is_distinct, &[])),
+        [FunctionArgumentClause::OrderBy(keys)] => Ok((is_distinct, keys)),
+        _ => Err(unsupported("this clause of an aggregate")),
+    }
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn aggregate_or_window(&mut self, name: &str, function: &'a ast::Function) -> Result<Expr> {
+        let start = self.references.len();
+        let (call, ty) = self.aggregate_call(name, function)?;
+        call.exprs().try_for_each(|expr| self.refuse_set_calls(expr, name))?;
+        if call.exprs().any(|expr| reads_any(expr, &self.level.windows)) {
+            let state = if function.over.is_some() { WINDOWING_ERROR } else { sqlstate::GROUPING_ERROR };
+            return Err(invalid(state, format!("the arguments of {name} cannot call a window function")));
+        }
+        match &function.over {
+            Some(window) => self.add_window_call(call, ty, window),
+            None if call.entry.kind == Kind::Window => Err(misused(name, "needs OVER")),
+            None => self.add_aggregate(call, ty, start),
+        }
+    }
+
+    fn aggregate_call(&mut self, name: &str, function: &'a ast::Function) -> Result<(AggregateCall, Type)> {
+        let (is_distinct, order) = argument_clauses(function)?;
+        let written = argument_list(function)?;
+        let has_star = matches!(written, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]) && !is_distinct;
+        let mut arguments = self.arguments(if has_star { &[] } else { written })?;
+        let mut within_group = self.sort_keys(&function.within_group)?;
+        arguments.values.extend(within_group.iter().map(|key| key.value.clone()));
+        let resolved = resolve_function(name, &arguments)?;
+        let entry = resolved.entry;
+        match (entry.kind, within_group.len()) {
+            (Kind::Aggregate, _) if written.is_empty() => return Err(misused(name, "needs an argument or *")),
+            (Kind::OrderedSetAggregate, 1) | (Kind::Aggregate | Kind::Window, 0) => {}
+            (Kind::OrderedSetAggregate, _) => return Err(misused(name, "needs WITHIN GROUP with one key")),
+            _ => return Err(misused(name, "takes no WITHIN GROUP")),
+        }
+        let Expr { operands: mut arguments, ty, .. } = self.apply(resolved, arguments)?;
+        let ordered = arguments.split_off(arguments.len() - within_group.len());
+        within_group.iter_mut().zip(ordered).for_each(|(key, value)| key.value = value);
+        let order = if within_group.is_empty() { self.sort_keys(order)? } else { within_group };
+        if is_distinct {
+            check_distinct(&arguments, &order)?;
+        }
+        let filter = function
+            .filter
+            .as_deref()
+            .map(|condition| self.in_clause(Clause::Plain("FILTER"), |binder| binder.condition(condition, "FILTER")));
+        Ok((AggregateCall { entry, arguments, is_distinct, order, filter: filter.transpose()? }, ty))
+    }
+
+    /// `start` is the position in `references` at which the call began.
+    fn add_aggregate(&mut self, call: AggregateCall, ty: Type, start: usize) -> Result<Expr> {
+        let used: Vec<_> = self.references_since(start).collect();
+        let number = used.iter().map(|reference| reference.level).max().unwrap_or(self.level_number());
+        // A subquery around the call depends on its result, and not on the rows that it aggregates.
+        self.references.truncate(start);
+        self.references.extend(used.into_iter().filter(|reference| reference.level < number));
+
+        let new_column = ColumnId(self.columns.len());
+        let level = self.outer_levels.get_mut(number).unwrap_or(&mut self.level);
+        if !matches!(level.clause, Clause::Select | Clause::Having | Clause::WindowDefinition) {
+            let message = format!("aggregate functions are not allowed in {}", level.clause.name());
+            return Err(invalid(sqlstate::GROUPING_ERROR, message));
+        }
+        if call.exprs().any(|expr| reads_any(expr, &level.aggregates)) {
+            return Err(invalid(sqlstate::GROUPING_ERROR, "aggregate function calls cannot be nested"));
+        }
+        let column = match level.aggregates.iter().find(|it| it.value == call && call.exprs().all(is_repeatable)) {
+            Some(equal) => equal.column,
+            None => {
+                level.aggregates.push(Computed { column: new_column, value: call });
+                self.new_column(ty)
+            }
+        };
+        Ok(self.refer_to(number, column))
+    }
+
+    fn add_window_call(&mut self, call: AggregateCall, ty: Type, window: &'a ast::WindowType) -> Result<Expr> {
+        if self.level.clause != Clause::Select {
+            return Err(invalid(
+                WINDOWING_ERROR,
+                format!("window functions are not allowed in {}", self.level.clause.name()),
+            ));
+        }
+        refuse_present([
+            (call.is_distinct, "DISTINCT in a window function"),
+            (!call.order.is_empty(), "an ordered aggregate with OVER"),
+            (call.entry.signature.name == "grouping", "GROUPING with OVER"),
+            (call.filter.is_some() && call.entry.kind == Kind::Window, "FILTER of a window function"),
+        ])?;
+        let value =
+            WindowCall { window: self.in_clause(Clause::WindowDefinition, |binder| binder.window(window))?, call };
+        if let Some(equal) =
+            self.level.windows.iter().find(|it| it.value == value && value.call.exprs().all(is_repeatable))
+        {
+            return Ok(self.column(equal.column));
+        }
+        let column = self.new_column(ty);
+        self.level.windows.push(Computed { column, value });
+        Ok(self.column(column))
+    }
+}
+
+fn check_distinct(arguments: &[Expr], order: &[SortKey]) -> Result<()> {
+    // The overload may have added a cast to the argument.
+    let is_listed = |key: &SortKey| {
+        arguments.iter().any(|it| *it == key.value || it.cast_operand().is_some_and(|operand| *operand == key.value))
+    };
+    if !order.iter().all(is_listed) {
+        let message = "in an aggregate with DISTINCT, the keys of ORDER BY must be among the arguments";
+        return Err(invalid(sqlstate::INVALID_COLUMN_REFERENCE, message));
+    }
+    arguments.iter().try_for_each(|argument| check_comparable(&argument.ty))
+}

@@ -1,0 +1,172 @@
+//! Everything that is written as `name(...)`: functions, casts by a type's name, and some forms of the grammar.
+
+use super::casts::{base_named, time_precision};
+use super::comparisons::Operand;
+use super::conditionals::CONDITIONALS;
+use super::is_repeatable;
+use super::literals::untyped;
+use crate::Binder;
+use crate::coercion::can_coerce;
+use crate::errors::{at, invalid, malformed, refuse_present, unsupported};
+use crate::overloads::{Arguments, resolve_function};
+use crate::relation::{Computed, SubqueryKind};
+use crate::scope::{Clause, folded, idents};
+use model::{Code, Error, Result, Value, sqlstate};
+use scalar::table::{CastContext, Kind};
+use scalar::{Base, Expr, Modifier, Operation, Type, builtins};
+use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments, Spanned};
+
+/// The keywords that are casts of `now()`.
+const CLOCKS: [(&str, Base); 4] = [
+    ("current_date", Base::DATE),
+    ("current_timestamp", Base::TIMESTAMPTZ),
+    ("localtime", Base::TIME),
+    ("localtimestamp", Base::TIMESTAMP),
+];
+
+pub fn is_keyword(name: &ast::ObjectName, keyword: &str) -> bool {
+    let [ast::ObjectNamePart::Identifier(word)] = &name.0[..] else { return false };
+    word.quote_style.is_none() && word.value.eq_ignore_ascii_case(keyword)
+}
+
+pub fn function_name(name: &ast::ObjectName) -> Result<String> {
+    match idents(name)?[..] {
+        [name] => Ok(folded(name)),
+        [schema, name] if folded(schema) == "pg_catalog" => Ok(folded(name)),
+        _ => Err(Error::new(Code::NoSuchFunction, format!("function {name} does not exist"))),
+    }
+}
+
+pub fn argument_list(function: &ast::Function) -> Result<&[FunctionArg]> {
+    match &function.args {
+        FunctionArguments::None => Ok(&[]),
+        FunctionArguments::List(list) => Ok(&list.args),
+        FunctionArguments::Subquery(_) => Err(malformed("a subquery needs parentheses of its own here")),
+    }
+}
+
+/// Refuses the clauses that only aggregates and window functions take.
+pub fn check_plain_call(function: &ast::Function, name: &str) -> Result<()> {
+    let ast::Function { args, filter, over, within_group, .. } = function;
+    let has_clause = matches!(args, FunctionArguments::List(list)
+        if list.duplicate_treatment == Some(ast::DuplicateTreatment::Distinct) || !list.clauses.is_empty());
+    if has_clause || filter.is_some() || over.is_some() || !within_group.is_empty() {
+        return Err(invalid(sqlstate::WRONG_OBJECT_TYPE, format!("{name} is not an aggregate or a window function")));
+    }
+    Ok(())
+}
+
+fn is_aggregate_or_window(name: &str) -> bool {
+    builtins()
+        .by_name(name)
+        .any(|entry| matches!(entry.kind, Kind::Aggregate | Kind::OrderedSetAggregate | Kind::Window))
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn function(&mut self, function: &'a ast::Function) -> Result<Expr> {
+        self.any_call(function).map_err(|error| at(function.name.span())(error))
+    }
+
+    fn any_call(&mut self, function: &'a ast::Function) -> Result<Expr> {
+        refuse_present([
+            (function.parameters != FunctionArguments::None, "a second list of arguments"),
+            (function.null_treatment.is_some(), "IGNORE NULLS or RESPECT NULLS"),
+        ])?;
+        let name = function_name(&function.name)?;
+        if is_aggregate_or_window(&name) {
+            return self.aggregate_or_window(&name, function);
+        }
+        let call = match &function.args {
+            FunctionArguments::Subquery(query) if name == "array" => self.subquery(query, SubqueryKind::Array)?,
+            _ if is_keyword(&function.name, "row") => {
+                self.row_fields(function).and_then(|fields| self.operand_as_value(Operand::Row(fields)))?
+            }
+            _ => self.plain_call(&name, argument_list(function)?)?,
+        };
+        check_plain_call(function, &name)?;
+        match call.operation {
+            Operation::Call(entry) if entry.signature.returns_set => self.set_call(call),
+            _ => Ok(call),
+        }
+    }
+
+    /// Binds the call of a function that reads one row. It may return a set.
+    pub(crate) fn plain_call(&mut self, name: &str, written: &'a [FunctionArg]) -> Result<Expr> {
+        if let ("normalize", [FunctionArg::Unnamed(FunctionArgExpr::Expr(text)), FunctionArg::Unnamed(form)]) =
+            (name, written)
+            && let FunctionArgExpr::Expr(ast::Expr::Identifier(form)) = form
+        {
+            let text = self.expr(text)?;
+            return self.call(name, [text, untyped(form.value.to_uppercase())]);
+        }
+        let mut arguments = self.arguments(written)?;
+        if arguments.names.is_empty() && !arguments.is_variadic {
+            if CONDITIONALS.contains(&name) {
+                return self.conditional(name, arguments.values);
+            }
+            if let Some((_, base)) = CLOCKS.iter().find(|(keyword, _)| *keyword == name) {
+                return self.clock(*base, &arguments.values);
+            }
+            if let [value] = &arguments.values[..]
+                && let Some(ty) = base_named(name)
+                    .or_else(|| builtins().by_name(name).next().map_or_else(|| self.catalog.user_type(name), |_| None))
+                && can_coerce(&value.ty, &ty, CastContext::Explicit)
+            {
+                return self.coerce(arguments.values.remove(0), &ty, CastContext::Explicit);
+            }
+        }
+        let resolved = resolve_function(name, &arguments)?;
+        if resolved.entry.kind != Kind::Function {
+            return Err(invalid(sqlstate::GROUPING_ERROR, format!("{name} cannot be called in FROM")));
+        }
+        self.apply(resolved, arguments)
+    }
+
+    pub(super) fn arguments(&mut self, written: &'a [FunctionArg]) -> Result<Arguments> {
+        let mut arguments = Arguments::default();
+        for argument in written {
+            let value = match argument {
+                _ if arguments.is_variadic => return Err(malformed("the VARIADIC argument must be the last")),
+                FunctionArg::Unnamed(value) if arguments.names.is_empty() => value,
+                FunctionArg::Named { name, arg, .. } if !arguments.names.contains(&folded(name)) => {
+                    arguments.names.push(folded(name));
+                    arg
+                }
+                _ => return Err(malformed("named arguments must come last, and have different names")),
+            };
+            arguments.values.push(match value {
+                FunctionArgExpr::Expr(value) => {
+                    let array = sql_syntax::variadic::variadic_array(value);
+                    arguments.is_variadic = array.is_some();
+                    self.expr(array.unwrap_or(value))?
+                }
+                FunctionArgExpr::QualifiedWildcard(table) => self.whole_row(table)?,
+                _ => return Err(malformed("* can only be the argument of count")),
+            });
+        }
+        Ok(arguments)
+    }
+
+    fn clock(&mut self, base: Base, arguments: &[Expr]) -> Result<Expr> {
+        let modifier = match arguments.iter().map(Expr::as_constant).collect::<Vec<_>>()[..] {
+            [] => Modifier::None,
+            [Some(Value::Integer(digits @ 0..))] if base != Base::DATE => time_precision(digits.unsigned_abs()),
+            _ => return Err(malformed("the precision must be an integer literal")),
+        };
+        let now = self.call("now", [])?;
+        self.coerce(now, &Type::Base(base, modifier), CastContext::Explicit)
+    }
+
+    /// Takes a set-returning call out of its expression.
+    fn set_call(&mut self, call: Expr) -> Result<Expr> {
+        if !matches!(self.level.clause, Clause::Select | Clause::GroupBy) {
+            return Err(unsupported(format_args!("a set-returning function in {}", self.level.clause.name())));
+        }
+        if let Some(equal) = self.level.set_calls.iter().find(|it| it.value == call && is_repeatable(&call)) {
+            return Ok(self.column(equal.column));
+        }
+        let column = self.new_column(call.ty.clone());
+        self.level.set_calls.push(Computed { column, value: call });
+        Ok(self.column(column))
+    }
+}

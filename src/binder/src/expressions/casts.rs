@@ -1,0 +1,109 @@
+//! CAST, and the names of types. An expression can have some types that no column can, such as `numeric(100)`.
+
+use super::without_parentheses;
+use crate::Binder;
+use crate::errors::{at, malformed, unsupported};
+use crate::scope::{folded, idents};
+use model::Result;
+use model::interval::IntervalUnitName;
+use model::precision::DIGITS_MAX;
+use scalar::errors::invalid_parameter;
+use scalar::table::CastContext;
+use scalar::{Base, Expr, Modifier, Type};
+use sql_syntax::types::{catalog_type, column_type, dimensions_and_element, spelling, user_type_name};
+use sqlparser::ast::{self, DataType, ExactNumberInfo, IntervalFields};
+
+/// The limit on the declared precision of a NUMERIC, and on the size of its scale.
+const NUMERIC_DIGITS_MAX: u64 = 1_000;
+
+fn numeric_modifier(info: &ExactNumberInfo) -> Result<Modifier> {
+    let (precision, scale) = match *info {
+        ExactNumberInfo::None => return Ok(Modifier::None),
+        ExactNumberInfo::Precision(precision) => (precision, 0),
+        ExactNumberInfo::PrecisionAndScale(precision, scale) => (precision, scale),
+    };
+    let max = NUMERIC_DIGITS_MAX;
+    if !(1..=max).contains(&precision) || scale.unsigned_abs() > max {
+        return Err(invalid_parameter(format!(
+            "NUMERIC needs a precision from 1 to {max}, and a scale from -{max} to {max}"
+        )));
+    }
+    Ok(Modifier::Decimal { precision: precision as u16, scale: scale as i16 })
+}
+
+/// As in PostgreSQL, a larger precision means the maximum.
+pub fn time_precision(digits: u64) -> Modifier {
+    Modifier::Precision(digits.min(DIGITS_MAX.into()) as u8)
+}
+
+pub fn interval_modifier(last_unit: Option<IntervalUnitName>, precision: Option<u64>) -> Result<Modifier> {
+    use IntervalUnitName as U;
+    match (last_unit, precision) {
+        (None | Some(U::Second), _) => Ok(precision.map_or(Modifier::None, time_precision)),
+        (Some(unit @ (U::Minute | U::Hour | U::Day | U::Month | U::Year)), None) => Ok(Modifier::LastUnit(unit)),
+        (Some(_), None) => Err(unsupported("this unit after an interval").with_hint("write it inside the quotes")),
+        (Some(_), Some(_)) => Err(malformed("only the seconds of an interval can have a precision")),
+    }
+}
+
+fn last_unit(fields: IntervalFields) -> Result<IntervalUnitName> {
+    use {IntervalFields as F, IntervalUnitName as U};
+    Ok(match fields {
+        F::Year => U::Year,
+        F::Month | F::YearToMonth => U::Month,
+        F::Day => U::Day,
+        F::Hour | F::DayToHour => U::Hour,
+        F::Minute | F::DayToMinute | F::HourToMinute => U::Minute,
+        F::Second | F::DayToSecond | F::HourToSecond => U::Second,
+        F::MinuteToSecond => return Err(unsupported("a cast to INTERVAL MINUTE TO SECOND")),
+    })
+}
+
+/// A type by its name in `pg_type`, if expressions can have it.
+pub fn base_named(name: &str) -> Option<Type> {
+    let ty = Type::from(postgres::types::TYPES.iter().find(|info| info.name == name)?.ty);
+    let base = ty.element().unwrap_or(&ty).base();
+    let needs_catalog = base.is_oid_alias() || base.is_vector() || matches!(base, Base::ACLITEM | Base::PG_NODE_TREE);
+    (!needs_catalog && base != Base::UNKNOWN && Type::from(base).category() != scalar::types::Category::PSEUDO)
+        .then_some(ty)
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn cast(&mut self, operand: &'a ast::Expr, target: &DataType) -> Result<Expr> {
+        let (operand, target) = (without_parentheses(operand), self.data_type(target)?);
+        let bound = match operand {
+            ast::Expr::Array(array) if target.element().is_some() => self.array(array, Some(&target))?,
+            _ => self.expr(operand)?,
+        };
+        let result = self.coerce(bound, &target, CastContext::Explicit);
+        if let ast::Expr::Value(literal) = operand { result.map_err(at(literal.span)) } else { result }
+    }
+
+    pub(crate) fn data_type(&self, written: &DataType) -> Result<Type> {
+        let (dimensions, element) = dimensions_and_element(written);
+        let element = self.element_type(element)?;
+        Ok(if dimensions > 0 { element.array() } else { element })
+    }
+
+    fn element_type(&self, written: &DataType) -> Result<Type> {
+        if let Some(ty) = user_type_name(written).and_then(|name| self.catalog.user_type(&name)) {
+            return Ok(ty);
+        }
+        if let DataType::Custom(name, modifiers) = written
+            && let ([name], []) = (&idents(name)?[..], &modifiers[..])
+            && let Some(ty) = base_named(&folded(name))
+        {
+            return Ok(ty);
+        }
+        Ok(match written {
+            DataType::Numeric(info) | DataType::Decimal(info) | DataType::Dec(info) => {
+                Type::Base(Base::NUMERIC, numeric_modifier(info)?)
+            }
+            DataType::Interval { fields, precision } => {
+                Type::Base(Base::INTERVAL, interval_modifier(fields.map(last_unit).transpose()?, *precision)?)
+            }
+            _ if catalog_type(written).is_some() => return Err(unsupported(format_args!("the type {written}"))),
+            _ => Type::of_column(column_type(written)?, spelling(written)),
+        })
+    }
+}

@@ -1,0 +1,159 @@
+//! Turns a syntax tree into a typed tree: resolves names, chooses overloads, and writes out casts, by PostgreSQL's rules.
+//!
+//! It is a pure function of the tree, a `Catalog`, the session's settings and the declared types of the parameters.
+//! It recurses as deeply as the tree is nested, so it needs the stack of a query thread.
+//!
+//! | | |
+//! |---|---|
+//! | `queries` | binds FROM, SELECT, groups, windows, set operations and WITH |
+//! | `expressions` | binds each form of an expression |
+//! | `overloads`, `coercion` | choose among overloads; find casts and common types |
+//! | `scope` | the names that each level of a query can see |
+//! | `relation`, `explain` | the typed tree of a query, and its text for tests |
+
+mod coercion;
+mod errors;
+mod explain;
+mod expressions;
+mod overloads;
+mod queries;
+pub mod relation;
+mod scope;
+
+use model::{Result, sqlstate};
+use postgres::values::Style;
+use relation::{BoundQuery, Subquery, WithQuery};
+use scalar::table::CastContext;
+use scalar::{ColumnId, Expr, Field, Type};
+use scope::{Clause, FromItem, Level, Reference};
+use sqlparser::ast;
+use std::sync::Arc;
+
+/// The maximum nesting of expressions and queries.
+const DEPTH_MAX: usize = 1_000;
+/// The maximum number of columns and of copied nodes in a statement. Forms such as BETWEEN and `SELECT *, *` double
+/// them with each level of nesting.
+const NODES_MAX: usize = 1_000_000;
+
+/// The definitions that a statement can name.
+pub trait Catalog {
+    /// Finds a table by the parts of its name, which are already case-folded.
+    fn table(&self, name: &[String]) -> Option<Arc<TableDescription>>;
+    /// Finds an enum by its stored name.
+    fn user_type(&self, name: &str) -> Option<Type>;
+}
+
+#[derive(Debug, PartialEq)]
+pub struct TableDescription {
+    pub name: String,
+    pub columns: Vec<Field>,
+    /// Positions in `columns`; empty if there is no key.
+    pub primary_key: Vec<usize>,
+}
+
+/// Binds one statement or expression.
+pub struct Binder<'a> {
+    catalog: &'a dyn Catalog,
+    style: &'a Style,
+    parameters: Vec<Type>,
+    /// By `ColumnId`.
+    columns: Vec<relation::Column>,
+    subqueries: Vec<Subquery>,
+    /// A query is None while it is being bound.
+    with_queries: Vec<Option<WithQuery>>,
+    /// The WITH queries that can be named here, innermost last.
+    with_names: Vec<queries::WithName>,
+    level: Level<'a>,
+    /// The enclosing levels, outermost first.
+    outer_levels: Vec<Level<'a>>,
+    /// Each use of a column so far. The part that a subquery has added shows what it depends on.
+    references: Vec<Reference>,
+    depth: usize,
+    nodes: usize,
+}
+
+impl<'a> Binder<'a> {
+    /// A parameter that is not listed, or is `Type::UNKNOWN`, gets its type from its first use.
+    pub fn new(catalog: &'a dyn Catalog, style: &'a Style, parameters: Vec<Type>) -> Self {
+        Self {
+            catalog,
+            style,
+            parameters,
+            columns: Vec::new(),
+            subqueries: Vec::new(),
+            with_queries: Vec::new(),
+            with_names: Vec::new(),
+            level: Level::default(),
+            outer_levels: Vec::new(),
+            references: Vec::new(),
+            depth: 0,
+            nodes: 0,
+        }
+    }
+
+    /// Errors: those of names, types and clauses, with PostgreSQL's SQLSTATE; `Unsupported`; `LimitExceeded`.
+    pub fn bind_query(mut self, query: &'a ast::Query) -> Result<BoundQuery> {
+        let query = self.typed_query(query)?;
+        if let Some(position) = self.parameters.iter().position(Type::is_unknown) {
+            let message = format!("could not determine data type of parameter ${}", position + 1);
+            return Err(errors::invalid(sqlstate::INDETERMINATE_DATATYPE, message).with_hint("add a cast"));
+        }
+        let Self { parameters, columns, subqueries, with_queries, .. } = self;
+        let with_queries = with_queries.into_iter().flatten().collect();
+        Ok(BoundQuery { query, subqueries, with_queries, columns, parameters })
+    }
+
+    /// Binds an expression over one row, such as a CHECK. The `ColumnId` of each column is its position. The result is
+    /// cast to `target` as by an assignment.
+    ///
+    /// Errors: as `bind_query`.
+    pub fn bind_expression(
+        mut self,
+        expr: &'a ast::Expr,
+        row: &TableDescription,
+        target: Option<&Type>,
+    ) -> Result<Expr> {
+        let columns = self.new_columns(row.columns.iter().cloned())?;
+        self.level.items.push(FromItem::new(Some(row.name.clone()), columns));
+        let bound = self.in_clause(Clause::Standalone, |binder| binder.expr(expr))?;
+        match target {
+            Some(target) => self.coerce(bound, target, CastContext::Assignment),
+            None => self.with_known_type(bound),
+        }
+    }
+
+    fn new_column(&mut self, ty: Type) -> ColumnId {
+        self.columns.push(relation::Column { ty, is_used: false });
+        ColumnId(self.columns.len() - 1)
+    }
+
+    fn column(&self, id: ColumnId) -> Expr {
+        Expr::column(id, self.columns[id.0].ty.clone())
+    }
+
+    /// Runs a step one level deeper in the tree.
+    fn nested<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        model::budget::checkpoint();
+        if self.depth == DEPTH_MAX {
+            return Err(errors::too_complex(format!("it is nested more than {DEPTH_MAX} levels deep")));
+        }
+        self.depth += 1;
+        let result = step(self);
+        self.depth -= 1;
+        result
+    }
+
+    fn count_nodes(&mut self, count: usize) -> Result<()> {
+        model::budget::checkpoint();
+        self.nodes += count;
+        if self.nodes > NODES_MAX {
+            return Err(errors::too_complex(format!("it expands to more than {NODES_MAX} columns and expressions")));
+        }
+        Ok(())
+    }
+
+    fn copy(&mut self, expr: &Expr) -> Result<Expr> {
+        self.count_nodes(expr.nodes().count())?;
+        Ok(expr.clone())
+    }
+}

@@ -1,0 +1,175 @@
+//! Finds the overload that a call or an operator means, and converts the arguments for it.
+
+mod polymorphism;
+mod ranking;
+
+pub use polymorphism::array_of;
+
+use crate::Binder;
+use crate::coercion::check_same_fields;
+use crate::errors::{invalid, unsupported};
+use model::{Code, Error, Result, Value, sqlstate};
+use polymorphism::Substitution;
+use scalar::table::{CastContext, Kind, Pattern};
+use scalar::{Entry, Expr, Operation, Type, builtins};
+
+/// The arguments of a call, as it is written.
+#[derive(Default)]
+pub struct Arguments {
+    pub values: Vec<Expr>,
+    /// The names of the last values.
+    pub names: Vec<String>,
+    /// Whether the last value has VARIADIC.
+    pub is_variadic: bool,
+}
+
+/// An overload that has a parameter for each argument.
+struct Candidate {
+    entry: &'static Entry,
+    /// For each argument, the position of its parameter and what it must match.
+    positions: Vec<usize>,
+    patterns: Vec<Pattern>,
+}
+
+impl Candidate {
+    fn new(entry: &'static Entry, count: usize, names: &[String], has_array: bool) -> Option<Self> {
+        let parameters = &entry.signature.parameters;
+        let repeated = (entry.signature.is_variadic && !has_array).then(|| parameters.len() - 1);
+        let unnamed = count - names.len();
+        let mut positions: Vec<usize> = (0..unnamed).map(|at| repeated.map_or(at, |last| at.min(last))).collect();
+        for name in names {
+            let position = parameters.iter().position(|parameter| parameter.name.as_ref() == Some(name));
+            positions.push(position.filter(|position| *position >= unnamed && repeated.is_none())?);
+        }
+        let is_given = |at: usize| at < unnamed || positions.contains(&at) || parameters[at].default.is_some();
+        (0..parameters.len()).all(is_given).then_some(())?;
+        let pattern = |at: &usize| {
+            parameters.get(*at).map(|it| if repeated == Some(*at) { it.pattern.element() } else { it.pattern.clone() })
+        };
+        Some(Self { entry, patterns: positions.iter().map(pattern).collect::<Option<_>>()?, positions })
+    }
+}
+
+/// A chosen overload, with the types of this call.
+pub struct Resolved {
+    pub entry: &'static Entry,
+    positions: Vec<usize>,
+    /// For each argument.
+    pub targets: Vec<Type>,
+    pub result: Type,
+}
+
+fn is_exact(entry: &Entry, types: &[&Type]) -> bool {
+    let parameters = &entry.signature.parameters;
+    parameters.len() == types.len()
+        && !entry.signature.is_variadic
+        && parameters.iter().zip(types).all(|(it, ty)| it.pattern.exact().is_some_and(|declared| declared.is_same(ty)))
+}
+
+fn resolve(
+    candidates: impl Iterator<Item = Candidate>,
+    types: &[&Type],
+    call: &dyn Fn() -> String,
+) -> Result<Resolved> {
+    const HINT: &str = "check the arguments, or add explicit casts";
+    let missing = || Error::new(Code::NoSuchFunction, format!("{} does not exist", call())).with_hint(HINT);
+    let fitting: Vec<_> = candidates.filter(|it| Substitution::find(&it.patterns, types).is_some()).collect();
+    if fitting.is_empty() {
+        return Err(missing());
+    }
+    let Candidate { entry, positions, patterns } = ranking::choose(fitting, types)
+        .ok_or_else(|| invalid(sqlstate::AMBIGUOUS_FUNCTION, format!("{} is not unique", call())).with_hint(HINT))?;
+    let substitution = Substitution::find(&patterns, types).ok_or_else(missing)?;
+    let targets =
+        patterns.iter().zip(types).map(|(pattern, ty)| substitution.apply(pattern, ty)).collect::<Result<_>>()?;
+    Ok(Resolved { entry, positions, targets, result: substitution.apply(&entry.signature.result, &Type::UNKNOWN)? })
+}
+
+/// Errors: `NoSuchFunction`; `InvalidStatement` if several overloads fit equally well.
+pub fn resolve_operator(name: &str, types: &[&Type]) -> Result<Resolved> {
+    let overloads = || builtins().by_name(name).filter(|entry| entry.kind == Kind::Operator);
+    // A literal beside a typed operand is first taken to have the same type.
+    let assumed = match *types {
+        [literal, known] | [known, literal] if literal.is_unknown() => &[known, known],
+        [left, right] => check_same_fields(left, right).map(|()| types)?,
+        _ => types,
+    };
+    let exact = overloads().find(|entry| is_exact(entry, assumed));
+    let entries = exact.into_iter().chain(overloads().take_while(|_| exact.is_none()));
+    resolve(entries.filter_map(|entry| Candidate::new(entry, types.len(), &[], false)), types, &|| match types {
+        [left, right] => format!("operator {left} {name} {right}"),
+        _ => format!("operator {name} {}", type_list(types)),
+    })
+}
+
+/// Errors: as `resolve_operator`.
+pub fn resolve_function(name: &str, arguments: &Arguments) -> Result<Resolved> {
+    let types: Vec<&Type> = arguments.values.iter().map(|value| &value.ty).collect();
+    let entries = builtins().by_name(name).filter(|entry| entry.kind != Kind::Operator);
+    let candidates =
+        entries.filter_map(|entry| Candidate::new(entry, types.len(), &arguments.names, arguments.is_variadic));
+    resolve(candidates, &types, &|| format!("function {name}({})", type_list(&types)))
+}
+
+fn type_list(types: &[&Type]) -> String {
+    types.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// Finds an entry that implements a syntax.
+pub fn syntax_entry(id: &str) -> Result<&'static Entry> {
+    builtins().by_id(id).ok_or_else(|| Error::internal(format!("the table of functions lacks {id}")))
+}
+
+pub fn syntax_call(id: &str, operands: Vec<Expr>, ty: Type) -> Result<Expr> {
+    Ok(Expr::new(Operation::Call(syntax_entry(id)?), operands, ty))
+}
+
+pub fn array_constructor(items: Vec<Expr>, ty: Type) -> Result<Expr> {
+    syntax_call("array(any)", items, ty.array())
+}
+
+impl Binder<'_> {
+    pub(crate) fn operator<const N: usize>(&mut self, name: &str, operands: [Expr; N]) -> Result<Expr> {
+        let resolved = resolve_operator(name, &operands.each_ref().map(|operand| &operand.ty))?;
+        // PostgreSQL inlines these, so that `text || integer` is immutable.
+        if matches!(resolved.entry.id.as_str(), "||(text,anynonarray)" | "||(anynonarray,text)") {
+            let values = operands.into_iter().map(|it| self.coerce(it, &Type::TEXT, CastContext::Explicit));
+            return syntax_call("||(text,text)", values.collect::<Result<_>>()?, Type::TEXT);
+        }
+        self.apply(resolved, Arguments { values: operands.into(), ..Arguments::default() })
+    }
+
+    /// Builds the call of a scalar function that a syntax stands for.
+    pub(crate) fn call(&mut self, name: &str, values: impl Into<Vec<Expr>>) -> Result<Expr> {
+        let arguments = Arguments { values: values.into(), ..Arguments::default() };
+        self.apply(resolve_function(name, &arguments)?, arguments)
+    }
+
+    /// Builds a call with one operand for each parameter, or several for `VARIADIC any`.
+    pub(crate) fn apply(&mut self, resolved: Resolved, arguments: Arguments) -> Result<Expr> {
+        let Resolved { entry, positions, targets, result } = resolved;
+        let parameters = &entry.signature.parameters;
+        let mut placed = Vec::with_capacity(parameters.len());
+        for ((value, target), position) in arguments.values.into_iter().zip(&targets).zip(&positions) {
+            placed.push((*position, self.coerce(value, target, CastContext::Implicit)?));
+        }
+        for (position, parameter) in parameters.iter().enumerate().filter(|(at, _)| !positions.contains(at)) {
+            let default = Expr::constant(parameter.default.clone().map_or(Value::Null, Value::Text), Type::UNKNOWN);
+            let target = &parameter.pattern.exact().cloned().unwrap_or(Type::TEXT);
+            placed.push((position, self.coerce(default, target, CastContext::Implicit)?));
+        }
+        placed.sort_by_key(|(position, _)| *position);
+        let mut operands: Vec<Expr> = placed.into_iter().map(|(_, operand)| operand).collect();
+        match (parameters.last().filter(|_| entry.signature.is_variadic), arguments.is_variadic) {
+            (Some(last), true) if last.pattern == Pattern::Any => {
+                return Err(unsupported(format_args!("VARIADIC in a call of {}", entry.signature.name)));
+            }
+            (Some(last), false) if last.pattern != Pattern::Any => {
+                let items = operands.split_off(parameters.len() - 1);
+                operands.push(array_constructor(items, targets[parameters.len() - 1].clone())?);
+            }
+            _ => {}
+        }
+        Ok(Expr::new(Operation::Call(entry), operands, result))
+    }
+}

@@ -1,0 +1,143 @@
+//! Joins. With USING or NATURAL, each pair of columns becomes one, and these come first in `*`.
+
+use super::from::check_distinct_names;
+use crate::Binder;
+use crate::errors::{invalid, malformed, refuse_present, unsupported};
+use crate::relation::{Computed, JoinKind, Relation, Step};
+use crate::scope::{Clause, FromItem, NamedColumn, exposed_columns, find_column, folded, idents, no_such_column};
+use model::{Result, sqlstate};
+use scalar::{Expr, Operation, Type};
+use sqlparser::ast::{self, JoinConstraint, JoinOperator};
+
+fn kind_of(join: &ast::Join) -> Result<(JoinKind, &JoinConstraint)> {
+    use JoinOperator as J;
+    refuse_present([(join.global, "GLOBAL JOIN")])?;
+    let (kind, constraint) = match &join.join_operator {
+        J::CrossJoin(none @ JoinConstraint::None) => return Ok((JoinKind::Inner, none)),
+        J::Join(constraint) | J::Inner(constraint) => (JoinKind::Inner, constraint),
+        J::Left(constraint) | J::LeftOuter(constraint) => (JoinKind::Left, constraint),
+        J::Right(constraint) | J::RightOuter(constraint) => (JoinKind::Right, constraint),
+        J::FullOuter(constraint) => (JoinKind::Full, constraint),
+        _ => return Err(unsupported("this kind of join")),
+    };
+    if *constraint == JoinConstraint::None { Err(malformed("JOIN needs ON or USING")) } else { Ok((kind, constraint)) }
+}
+
+fn shared_names(constraint: &JoinConstraint, sides: &[Vec<NamedColumn>; 2]) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    match constraint {
+        JoinConstraint::Natural => {
+            let shared = sides[0].iter().filter(|left| sides[1].iter().any(|right| left.name == right.name));
+            names.extend(shared.map(|column| column.name.clone()));
+        }
+        JoinConstraint::Using(list) => {
+            for name in list {
+                let [name] = idents(name)?[..] else { return Err(malformed("USING takes unqualified names")) };
+                if names.contains(&folded(name)) {
+                    return Err(invalid(sqlstate::DUPLICATE_COLUMN, format!("USING names the column {name} twice")));
+                }
+                names.push(folded(name));
+            }
+        }
+        JoinConstraint::On(_) | JoinConstraint::None => {}
+    }
+    Ok(names)
+}
+
+/// The result of USING.
+#[derive(Default)]
+struct Merged {
+    columns: Vec<NamedColumn>,
+    conditions: Vec<Expr>,
+    /// The merged columns that are not just one of their pair.
+    computed: Vec<Computed>,
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn joined(&mut self, first: &'a ast::TableFactor, joins: &'a [ast::Join]) -> Result<Relation> {
+        self.nested(|binder| match joins.split_last() {
+            None => binder.table_factor(first),
+            Some((last, earlier)) => binder.join(first, earlier, last),
+        })
+    }
+
+    fn join(&mut self, first: &'a ast::TableFactor, earlier: &'a [ast::Join], join: &'a ast::Join) -> Result<Relation> {
+        let (kind, constraint) = kind_of(join)?;
+        let is_left_nullable = matches!(kind, JoinKind::Right | JoinKind::Full);
+        let start = self.level.items.len();
+        let left = self.join_side(first, earlier, is_left_nullable)?;
+        let (left_count, references) = (self.level.items.len() - start, self.references.len());
+        let right = self.join_side(&join.relation, &[], matches!(kind, JoinKind::Left | JoinKind::Full))?;
+        let mut items = self.level.items.split_off(start);
+        check_distinct_names(&items, left_count)?;
+        let is_of_left = |id| items[..left_count].iter().flat_map(|item| &item.columns).any(|column| column.id == id);
+        if is_left_nullable && self.references_since(references).any(|reference| is_of_left(reference.id)) {
+            return Err(invalid(sqlstate::INVALID_COLUMN_REFERENCE, "a LATERAL reference needs an INNER or LEFT join"));
+        }
+
+        let sides = [&items[..left_count], &items[left_count..]].map(|side| exposed_columns(side).cloned().collect());
+        let names = shared_names(constraint, &sides)?;
+        let Merged { mut columns, conditions, computed } = self.merge_columns(&names, &sides, kind)?;
+        let condition = match constraint {
+            JoinConstraint::On(condition) => Some(self.seeing(&mut items, |binder| {
+                binder.in_clause(Clause::Plain("JOIN conditions"), |binder| binder.condition(condition, "ON"))
+            })?),
+            _ => (!conditions.is_empty()).then(|| Expr::predicate(Operation::And, conditions)),
+        };
+        columns.extend(sides.into_iter().flatten().filter(|column| !names.contains(&column.name)));
+        self.count_nodes(columns.len())?;
+        // Nothing can name an inner join any more.
+        items.retain(|item| item.name.is_some());
+        self.level.items.extend(items.into_iter().map(|item| FromItem { is_joined: true, ..item }));
+        self.level.items.push(FromItem::new(None, columns));
+        Ok(Relation::Join { kind, left, right, condition }.then(Step::Compute(computed)))
+    }
+
+    fn join_side(
+        &mut self,
+        first: &'a ast::TableFactor,
+        joins: &'a [ast::Join],
+        is_nullable: bool,
+    ) -> Result<Box<Relation>> {
+        if !is_nullable {
+            return self.joined(first, joins).map(Box::new);
+        }
+        let start = self.level.items.len();
+        let side =
+            self.without_recursion("the nullable side of an outer join", |binder| binder.joined(first, joins))?;
+        let mark = self.new_column(Type::BOOL);
+        self.level.items[start..].iter_mut().for_each(|item| item.mark = item.mark.or(Some(mark)));
+        Ok(Box::new(side.then(Step::Mark(mark))))
+    }
+
+    fn merge_columns(&mut self, names: &[String], sides: &[Vec<NamedColumn>; 2], kind: JoinKind) -> Result<Merged> {
+        let mut merged = Merged::default();
+        for name in names {
+            let mut column = |side: &[NamedColumn]| -> Result<Expr> {
+                let id = find_column(side, name)?
+                    .ok_or_else(|| no_such_column(name, side.iter().map(|it| it.name.as_str())))?;
+                Ok(self.refer_to(self.level_number(), id))
+            };
+            let pair = [column(&sides[0])?, column(&sides[1])?];
+            let [mut left, mut right] = pair.clone();
+            let ty = self.unify([&mut left, &mut right], "USING")?;
+            merged.conditions.push(self.operator("=", pair)?);
+            let is_unchanged = |side: &Expr| side.operands.is_empty() && side.ty == ty;
+            let value = match kind {
+                JoinKind::Inner if !is_unchanged(&left) && is_unchanged(&right) => right,
+                JoinKind::Inner | JoinKind::Left => left,
+                JoinKind::Right => right,
+                JoinKind::Full => Expr::new(Operation::Coalesce, [left, right], ty),
+            };
+            let id = if let Operation::Column(id) = value.operation {
+                id
+            } else {
+                let column = self.new_column(value.ty.clone());
+                merged.computed.push(Computed { column, value });
+                column
+            };
+            merged.columns.push(NamedColumn { name: name.clone(), id });
+        }
+        Ok(merged)
+    }
+}

@@ -1,0 +1,63 @@
+//! The name of an output that has no alias. That of a column or a function outlasts casts and CASE around it.
+
+use crate::expressions::{trim_function, without_parentheses};
+use crate::relation::{Subquery, SubqueryKind};
+use crate::scope::folded;
+use scalar::{Expr, Operation, Type};
+use sqlparser::ast::{self, AccessExpr};
+
+pub fn output_name(written: &ast::Expr, bound: &Expr, subqueries: &[Subquery]) -> String {
+    use ast::Expr as E;
+    // A subquery that gives the name is in the last operand of all forms around it, or before its subscripts.
+    let last_subquery = bound.nodes().filter_map(|node| match node.operation {
+        Operation::Subquery(position) if subqueries[position].kind == SubqueryKind::Scalar => {
+            Some(&subqueries[position])
+        }
+        _ => None,
+    });
+    own_name(written, last_subquery.last()).unwrap_or_else(|| match without_parentheses(written) {
+        E::Collate { expr, .. } => output_name(expr, bound, subqueries),
+        E::CompoundFieldAccess { root, .. } => output_name(root, bound, subqueries),
+        E::Cast { .. } | E::TypedString(_) | E::Interval(_) => match bound.ty.element().unwrap_or(&bound.ty) {
+            Type::Enum(definition) => definition.name.clone(),
+            other => format!("{:#}", other.without_modifier()),
+        },
+        E::Case { .. } => "case".into(),
+        _ => sql_syntax::UNNAMED_COLUMN.into(),
+    })
+}
+
+fn own_name(written: &ast::Expr, subquery: Option<&Subquery>) -> Option<String> {
+    use ast::Expr as E;
+    let keyword = match written {
+        E::Identifier(name) => return Some(folded(name)),
+        E::CompoundIdentifier(parts) => return parts.last().map(folded),
+        E::Function(ast::Function { name, .. }) | E::QualifiedWildcard(name, _) => {
+            return name.0.last()?.as_ident().map(folded);
+        }
+        E::CompoundFieldAccess { root, access_chain } => {
+            let field =
+                access_chain.iter().rev().find_map(|step| if let AccessExpr::Dot(it) = step { Some(it) } else { None });
+            return own_name(field.unwrap_or(root), subquery);
+        }
+        E::Nested(expr) | E::Cast { expr, .. } | E::Collate { expr, .. } | E::Case { else_result: Some(expr), .. } => {
+            return own_name(expr, subquery);
+        }
+        E::Subquery(_) => &subquery?.query.outputs.first()?.name,
+        E::Exists { negated: false, .. } => "exists",
+        E::Array(_) => "array",
+        E::Tuple(_) => "row",
+        E::AtTimeZone { .. } => "timezone",
+        E::Extract { .. } => "extract",
+        E::Ceil { .. } => "ceil",
+        E::Floor { .. } => "floor",
+        E::Position { .. } => "position",
+        E::Overlay { .. } => "overlay",
+        E::Substring { shorthand: true, .. } => "substr",
+        E::Substring { .. } => "substring",
+        E::Trim { trim_where, .. } => trim_function(*trim_where),
+        E::IsNormalized { negated: false, .. } => "is_normalized",
+        _ => return None,
+    };
+    Some(keyword.to_owned())
+}

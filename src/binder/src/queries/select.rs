@@ -1,0 +1,220 @@
+//! Binds the clauses of a SELECT, and stacks their steps in the order in which they apply:
+//! FROM, WHERE, groups, HAVING, windows, set-returning calls, DISTINCT, ORDER BY, LIMIT.
+
+use super::order::{Tail, sort_key};
+use super::output_names::output_name;
+use crate::Binder;
+use crate::errors::{invalid, malformed, refuse_present, unsupported};
+use crate::expressions::{reads_any, without_parentheses};
+use crate::relation::{Computed, Output, Query, Relation, SortKey, Source, Step};
+use crate::scope::{Clause, folded};
+use model::{Result, sqlstate};
+use scalar::{Expr, Field, Operation};
+use sqlparser::ast::{self, AccessExpr, SelectItemQualifiedWildcardKind};
+
+pub struct SelectItem<'a> {
+    pub output: Output,
+    /// None for a column of `*`.
+    pub written: Option<&'a ast::Expr>,
+}
+
+/// The expressions that are computed after the rows have been grouped.
+#[derive(Default)]
+pub struct Results<'a> {
+    pub items: Vec<SelectItem<'a>>,
+    order: Vec<SortKey>,
+    distinct: Option<Vec<Expr>>,
+    is_distinct_on: bool,
+}
+
+impl Results<'_> {
+    pub fn exprs_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
+        let keys = self.order.iter_mut().map(|key| &mut key.value).chain(self.distinct.iter_mut().flatten());
+        self.items.iter_mut().map(|item| &mut item.output.value).chain(keys)
+    }
+}
+
+fn check_clauses(select: &ast::Select) -> Result<()> {
+    refuse_present([
+        (select.into.is_some(), "INTO in this place"),
+        (select.top.is_some(), "TOP"),
+        (select.select_modifiers.is_some() || select.value_table_mode.is_some(), "this modifier of SELECT"),
+        (select.exclude.is_some(), "EXCLUDE"),
+        (!select.lateral_views.is_empty(), "LATERAL VIEW"),
+        (select.prewhere.is_some(), "PREWHERE"),
+        (!select.connect_by.is_empty(), "CONNECT BY"),
+        (!select.cluster_by.is_empty(), "CLUSTER BY"),
+        (!select.distribute_by.is_empty(), "DISTRIBUTE BY"),
+        (!select.sort_by.is_empty(), "SORT BY"),
+        (select.qualify.is_some(), "QUALIFY"),
+        (select.flavor != ast::SelectFlavor::Standard, "FROM before SELECT"),
+    ])
+}
+
+fn expanded<'a>(outputs: Vec<Output>) -> Vec<SelectItem<'a>> {
+    outputs.into_iter().map(|output| SelectItem { output, written: None }).collect()
+}
+
+/// Adds the steps of set-returning calls. One that reads the rows of another comes in a later step.
+pub fn expand(mut relation: Relation, mut calls: Vec<Computed>) -> Relation {
+    while !calls.is_empty() {
+        let mut waits = calls.iter().map(|call| reads_any(&call.value, &calls)).collect::<Vec<_>>().into_iter();
+        let ready = calls.extract_if(.., |_| waits.next() == Some(false)).collect();
+        relation = relation.then(Step::Expand { calls: ready, ordinality: None });
+    }
+    relation
+}
+
+impl<'a> Binder<'a> {
+    /// As in PostgreSQL, the select list is bound before WHERE. The order decides the types of parameters.
+    pub(super) fn select(&mut self, select: &'a ast::Select, tail: Tail<'a>) -> Result<Query> {
+        check_clauses(select)?;
+        let recursions = self.recursive_references();
+        let from = self.from(&select.from)?;
+        let is_recursive = self.recursive_references() > recursions;
+        self.level.named_windows = &select.named_window;
+        self.level.clause = Clause::Select;
+        let mut results = Results::default();
+        for item in &select.projection {
+            results.items.extend(self.select_item(item)?);
+        }
+        let mut condition = |clause: Clause, written: &'a Option<ast::Expr>| {
+            written.as_ref().map(|it| self.in_clause(clause, |binder| binder.condition(it, clause.name()))).transpose()
+        };
+        let filtered = from.filtered(condition(Clause::Plain("WHERE"), &select.selection)?);
+        let having = condition(Clause::Having, &select.having)?;
+        let groups = self.in_clause(Clause::GroupBy, |binder| binder.group_by(&select.group_by, &mut results.items))?;
+        self.order_by(tail, &mut results)?;
+        self.distinct(select.distinct.as_ref(), &mut results)?;
+        let limit = self.limit(tail)?;
+        self.check_named_windows()?;
+        if is_recursive && !self.level.aggregates.is_empty() {
+            return Err(super::with::misplaced_recursion("a query with aggregates"));
+        }
+        let grouped = self.grouped(filtered, groups, having, &mut results)?;
+        let windowed = grouped.then(Step::Window(std::mem::take(&mut self.level.windows)));
+        Ok(self.finish(windowed, results, limit))
+    }
+
+    /// Applies ORDER BY and LIMIT to VALUES or a set operation.
+    pub(super) fn select_all(&mut self, source: Source, fields: Vec<Field>, tail: Tail<'a>) -> Result<Query> {
+        let (relation, item) = self.source(source, fields, None)?;
+        self.level.items.push(item);
+        self.level.clause = Clause::Plain("this ORDER BY");
+        let mut results = Results { items: expanded(self.star()?), ..Results::default() };
+        self.order_by(tail, &mut results)?;
+        let limit = self.limit(tail)?;
+        Ok(self.finish(relation, results, limit))
+    }
+
+    fn select_item(&mut self, item: &'a ast::SelectItem) -> Result<Vec<SelectItem<'a>>> {
+        use ast::SelectItem as I;
+        let is_plain = |options: &ast::WildcardAdditionalOptions| {
+            ast::WildcardAdditionalOptions { opt_alias: None, ..options.clone() } == Default::default()
+        };
+        let (expr, alias) = match item {
+            I::UnnamedExpr(expr) => (without_parentheses(expr), None),
+            I::ExprWithAlias { expr, alias } => (without_parentheses(expr), Some(folded(alias))),
+            I::Wildcard(_) if self.level.items.is_empty() => return Err(malformed("SELECT * needs FROM")),
+            I::Wildcard(options) if is_plain(options) => return self.star().map(expanded),
+            I::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), options) if is_plain(options) => {
+                return self.star_of(table).map(expanded);
+            }
+            _ => return Err(unsupported("this kind of item in a select list")),
+        };
+        if let ast::Expr::QualifiedWildcard(table, _) = expr {
+            return self.star_of(table).map(expanded);
+        }
+        // The front end parses `(record).*` as a field with this name.
+        if let ast::Expr::CompoundFieldAccess { root, access_chain } = expr
+            && let [chain @ .., AccessExpr::Dot(ast::Expr::Identifier(last))] = &access_chain[..]
+            && last.value == "*"
+        {
+            return self.access(root, chain).and_then(|record| self.fields_of(&record)).map(expanded);
+        }
+        let value = self.expr(expr)?;
+        let name = alias.unwrap_or_else(|| output_name(expr, &value, &self.subqueries));
+        Ok(vec![SelectItem { output: Output { name, value }, written: Some(expr) }])
+    }
+
+    fn order_by(&mut self, tail: Tail<'a>, results: &mut Results<'a>) -> Result<()> {
+        for written in tail.order.unwrap_or_default() {
+            let value = self.key(&written.expr, &mut results.items, "ORDER BY")?;
+            if results.order.iter().all(|earlier| earlier.value != value) {
+                results.order.push(sort_key(value, written)?);
+            }
+        }
+        Ok(())
+    }
+
+    fn distinct(&mut self, written: Option<&'a ast::Distinct>, results: &mut Results<'a>) -> Result<()> {
+        let mut keys = Vec::new();
+        match written {
+            None | Some(ast::Distinct::All) => return Ok(()),
+            Some(ast::Distinct::Distinct) => {
+                for SelectItem { output, .. } in &mut results.items {
+                    output.value = self.copy(&output.value).and_then(|value| self.comparable(value))?;
+                    keys.push(output.value.clone());
+                }
+            }
+            Some(ast::Distinct::On(list)) => {
+                results.is_distinct_on = true;
+                keys =
+                    list.iter().map(|key| self.key(key, &mut results.items, "DISTINCT ON")).collect::<Result<_>>()?;
+            }
+        }
+        let leading: Vec<&Expr> =
+            results.order.iter().map(|key| &key.value).take_while(|it| keys.contains(it)).collect();
+        if leading.len() < results.order.len()
+            && !(results.is_distinct_on && keys.iter().all(|key| leading.contains(&key)))
+        {
+            let message = match results.is_distinct_on {
+                true => "ORDER BY must begin with the keys of DISTINCT ON",
+                false => "with DISTINCT, the keys of ORDER BY must be in the select list",
+            };
+            return Err(invalid(sqlstate::INVALID_COLUMN_REFERENCE, message));
+        }
+        results.distinct = Some(keys);
+        Ok(())
+    }
+
+    /// Keys become columns, so that an output which is a key has the value by which its row was sorted.
+    fn finish(&mut self, mut relation: Relation, results: Results<'a>, limit: Step) -> Query {
+        let Results { items, mut order, mut distinct, is_distinct_on } = results;
+        // As in PostgreSQL, set-returning calls follow a sort that does not read them.
+        let mut set_calls = std::mem::take(&mut self.level.set_calls);
+        let has_ties = matches!(limit, Step::Limit { with_ties: true, .. });
+        if distinct.is_some() || has_ties || order.iter().any(|key| reads_any(&key.value, &set_calls)) {
+            relation = expand(relation, std::mem::take(&mut set_calls));
+        }
+        let mut outputs: Vec<Output> = items.into_iter().map(|item| item.output).collect();
+        let mut computed: Vec<Computed> = Vec::new();
+        for key in order.iter_mut().map(|key| &mut key.value).chain(distinct.iter_mut().flatten()) {
+            model::budget::checkpoint();
+            if matches!(key.operation, Operation::Column(_)) {
+                continue;
+            }
+            // Two outputs `random()` have different values, so each gets its own column.
+            let output = outputs.iter_mut().find(|output| output.value == *key);
+            let column = match computed.iter().find(|it| it.value == *key && output.is_none()) {
+                Some(equal) => equal.column,
+                None => {
+                    let column = self.new_column(key.ty.clone());
+                    computed.push(Computed { column, value: key.clone() });
+                    column
+                }
+            };
+            *key = self.column(column);
+            output.into_iter().for_each(|output| output.value = key.clone());
+        }
+        let mut relation = relation.then(Step::Compute(computed));
+        if let Some(keys) = distinct {
+            relation = relation.then(if is_distinct_on {
+                Step::DistinctOn { keys, order: order.clone() }
+            } else {
+                Step::Distinct(keys)
+            });
+        }
+        Query { relation: expand(relation.then(Step::Sort(order)), set_calls).then(limit), outputs }
+    }
+}

@@ -1,0 +1,112 @@
+//! Functions in FROM. They always see the items before them. A record gives a column for each of its fields.
+
+use super::from::check_no_types;
+use crate::Binder;
+use crate::errors::{at, malformed};
+use crate::expressions::function_name;
+use crate::relation::{Computed, Relation, Step};
+use crate::scope::{FromItem, NamedColumn, folded};
+use model::{Result, Value};
+use scalar::table::Signature;
+use scalar::{Base, Expr, Field, Operation, Type};
+use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, Spanned, TableAlias};
+
+fn signature(call: &Expr) -> Option<&'static Signature> {
+    if let Operation::Call(entry) = call.operation { Some(&entry.signature) } else { None }
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn table_function(
+        &mut self,
+        written: &ast::ObjectName,
+        arguments: &'a [FunctionArg],
+        has_ordinality: bool,
+        alias: Option<&TableAlias>,
+    ) -> Result<(Relation, FromItem)> {
+        let name = function_name(written)?;
+        let plain = |it: &'a FunctionArg| {
+            if let FunctionArg::Unnamed(FunctionArgExpr::Expr(it)) = it { Some(it) } else { None }
+        };
+        if let ("unnest", 2.., Some(arrays)) =
+            (name.as_str(), arguments.len(), arguments.iter().map(plain).collect::<Option<Vec<_>>>())
+        {
+            return self.unnest(arrays, has_ordinality, alias);
+        }
+        let mut call = self.plain_call(&name, arguments).map_err(|error| at(written.span())(error))?;
+        if matches!(call.ty, Type::Base(Base::RECORD, _)) {
+            call.ty = self.defined_record(alias)?;
+        } else {
+            check_no_types(alias)?;
+        }
+        Ok(self.function_rows(&name, vec![call], has_ordinality, alias))
+    }
+
+    pub(super) fn unnest(
+        &mut self,
+        arrays: impl IntoIterator<Item = &'a ast::Expr>,
+        has_ordinality: bool,
+        alias: Option<&TableAlias>,
+    ) -> Result<(Relation, FromItem)> {
+        check_no_types(alias)?;
+        let calls = self.exprs(arrays)?.into_iter().map(|array| self.call("unnest", [array])).collect::<Result<_>>()?;
+        Ok(self.function_rows("unnest", calls, has_ordinality, alias))
+    }
+
+    /// The type that `AS t (a integer, b text)` gives to a record.
+    fn defined_record(&self, alias: Option<&TableAlias>) -> Result<Type> {
+        let missing = || malformed("a function that returns a record needs a list of columns with their types");
+        let columns = alias.map(|alias| &alias.columns).filter(|columns| !columns.is_empty()).ok_or_else(missing)?;
+        let field = |column: &ast::TableAliasColumnDef| {
+            Ok(Field {
+                name: folded(&column.name),
+                ty: self.data_type(column.data_type.as_ref().ok_or_else(missing)?)?,
+            })
+        };
+        columns.iter().map(field).collect::<Result<_>>().map(Type::Record)
+    }
+
+    fn function_rows(
+        &mut self,
+        name: &str,
+        calls: Vec<Expr>,
+        has_ordinality: bool,
+        alias: Option<&TableAlias>,
+    ) -> (Relation, FromItem) {
+        let returns_set = calls.iter().filter_map(signature).any(|signature| signature.returns_set);
+        let default_name =
+            alias.filter(|_| calls.len() == 1).map_or_else(|| name.to_owned(), |alias| folded(&alias.name));
+        let (mut results, mut fields, mut columns) = (Vec::new(), Vec::new(), Vec::new());
+        for value in calls {
+            let column = self.new_column(value.ty.clone());
+            if let Type::Record(declared) = &value.ty {
+                for (position, Field { name, ty }) in declared.iter().cloned().enumerate() {
+                    let id = self.new_column(ty.clone());
+                    fields.push(Computed {
+                        column: id,
+                        value: Expr::new(Operation::Field(position), [self.column(column)], ty),
+                    });
+                    columns.push(NamedColumn { name, id });
+                }
+            } else {
+                let name = signature(&value).and_then(|it| it.result_name.as_ref()).unwrap_or(&default_name).clone();
+                columns.push(NamedColumn { name, id: column });
+            }
+            results.push(Computed { column, value });
+        }
+        let ordinality = has_ordinality.then(|| self.new_column(Type::INT8));
+        columns.extend(ordinality.map(|id| NamedColumn { name: "ordinality".into(), id }));
+        let step = if returns_set {
+            Step::Expand { calls: results, ordinality }
+        } else {
+            results.extend(
+                ordinality.map(|column| Computed { column, value: Expr::constant(Value::Integer(1), Type::INT8) }),
+            );
+            Step::Compute(results)
+        };
+        let item = FromItem {
+            is_scalar: columns.len() == 1 && fields.is_empty(),
+            ..FromItem::new(Some(name.into()), columns)
+        };
+        (Relation::OneRow.then(step).then(Step::Compute(fields)), item)
+    }
+}

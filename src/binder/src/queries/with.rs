@@ -1,0 +1,154 @@
+//! WITH queries. A recursive one is `first UNION [ALL] next`, where `next` reads the query once, and `first` decides
+//! the types of the columns.
+
+use super::from::{check_no_types, rename_columns};
+use super::order::Tail;
+use crate::Binder;
+use crate::errors::{INVALID_RECURSION, at, invalid, mismatch, refuse_present, unsupported};
+use crate::relation::{Query, Recursion, SetOperator, Source, WithQuery};
+use crate::scope::{Reference, folded};
+use model::{Error, Result, sqlstate};
+use scalar::{Field, Type};
+use sqlparser::ast::{self, SetExpr};
+
+/// A WITH query as FROM sees it.
+pub struct WithName {
+    name: String,
+    /// In `Binder::with_queries`.
+    position: usize,
+    fields: Vec<Field>,
+    state: State,
+}
+
+enum State {
+    /// A later query of a WITH RECURSIVE.
+    Waiting,
+    /// It is being bound, and cannot read itself in this part.
+    Started,
+    /// Its second term is being bound.
+    Recursing { is_read: bool },
+    /// With the columns of enclosing queries that it reads.
+    Bound(Vec<Reference>),
+}
+
+pub fn misplaced_recursion(place: &str) -> Error {
+    invalid(INVALID_RECURSION, format!("a recursive query cannot read itself in {place}"))
+}
+
+fn named_fields(query: &Query, alias: &ast::TableAlias) -> Result<Vec<Field>> {
+    let mut fields = query.fields();
+    fields.iter_mut().filter(|field| field.ty.is_unknown()).for_each(|field| field.ty = Type::TEXT);
+    rename_columns(fields.iter_mut().map(|field| &mut field.name), alias)?;
+    Ok(fields)
+}
+
+impl<'a> Binder<'a> {
+    /// Runs a step that can name these queries.
+    pub(super) fn with_clause<T>(
+        &mut self,
+        with: Option<&'a ast::With>,
+        step: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let Some(with) = with else { return step(self) };
+        let (start, first_position) = (self.with_names.len(), self.with_queries.len());
+        self.with_queries.resize_with(first_position + with.cte_tables.len(), || None);
+        let mut names = (first_position..).zip(&with.cte_tables).map(|(position, cte)| WithName {
+            name: folded(&cte.alias.name),
+            position,
+            fields: Vec::new(),
+            state: State::Waiting,
+        });
+        if with.recursive {
+            self.with_names.extend(&mut names);
+        }
+        for (slot, cte) in (start..).zip(&with.cte_tables) {
+            let name = folded(&cte.alias.name);
+            if self.with_names[start..slot].iter().any(|earlier| earlier.name == name) {
+                let message = format!("WITH query name \"{name}\" specified more than once");
+                return Err(at(cte.alias.name.span)(invalid(sqlstate::DUPLICATE_ALIAS, message)));
+            }
+            refuse_present([(cte.from.is_some(), "FROM after a WITH query")])?;
+            check_no_types(Some(&cte.alias))?;
+            let references = self.references.len();
+            let (query, recursion) = self.nested(|binder| match with.recursive {
+                true => binder.recursive_query(cte, slot),
+                false => Ok((binder.typed_query(&cte.query)?, None)),
+            })?;
+            self.with_names.extend(names.next());
+            let mut outer: Vec<Reference> = self.references_since(references).collect();
+            outer.sort_by_key(|reference| reference.id);
+            outer.dedup_by_key(|reference| reference.id);
+            let entry = &mut self.with_names[slot];
+            (entry.fields, entry.state) = (named_fields(&query, &cte.alias)?, State::Bound(outer));
+            let is_materialized = cte.materialized.map(|it| it == ast::CteAsMaterialized::Materialized);
+            self.with_queries[entry.position] = Some(WithQuery { name, query, recursion, is_materialized });
+        }
+        let result = step(self);
+        self.with_names.truncate(start);
+        result
+    }
+
+    /// Binds a query of WITH RECURSIVE, which need not read itself. `slot` is its position in `with_names`.
+    fn recursive_query(&mut self, cte: &'a ast::Cte, slot: usize) -> Result<(Query, Option<Recursion>)> {
+        self.with_names[slot].state = State::Started;
+        let mut query = &*cte.query;
+        while let (SetExpr::Query(inner), true) = (&*query.body, sql_syntax::has_only_body(query)) {
+            query = inner;
+        }
+        let SetExpr::SetOperation { left, op: ast::SetOperator::Union, set_quantifier, right } = &*query.body else {
+            return Ok((self.typed_query(query)?, None));
+        };
+        super::check_clauses(query)?;
+        let (is_all, tail) = (super::is_all(*set_quantifier)?, Tail::of(query)?);
+        self.with_clause(query.with.as_ref(), |binder| {
+            let first = binder.body(left, Tail::default())?;
+            binder.with_names[slot].fields = named_fields(&first, &cte.alias)?;
+            binder.with_names[slot].state = State::Recursing { is_read: false };
+            let mut terms = [first, binder.body(right, Tail::default())?];
+            let fields = binder.unify_outputs(&mut terms, "UNION", !is_all)?;
+            let entry = &mut binder.with_names[slot];
+            if matches!(std::mem::replace(&mut entry.state, State::Started), State::Recursing { is_read: false }) {
+                let union = Source::SetOperation { operator: SetOperator::Union, is_all, operands: Box::new(terms) };
+                return Ok((binder.in_new_level(|binder| binder.select_all(union, fields, tail))?, None));
+            }
+            refuse_present([(!tail.is_empty(), "ORDER BY or LIMIT in a recursive query")])?;
+            if let Some((first, all)) = entry.fields.iter().zip(&fields).find(|(first, all)| first.ty != all.ty) {
+                let message =
+                    format!("column \"{}\" is {:#} in the first term, but {:#} overall", first.name, first.ty, all.ty);
+                return Err(mismatch(message).with_hint("add a cast to the first term"));
+            }
+            let [first, query] = terms;
+            Ok((first, Some(Recursion { query, is_all })))
+        })
+    }
+
+    pub(super) fn with_query_named(&mut self, name: &str) -> Result<Option<(Source, Vec<Field>)>> {
+        let Some(entry) = self.with_names.iter_mut().rev().find(|entry| entry.name == name) else { return Ok(None) };
+        let source = match &mut entry.state {
+            State::Waiting => return Err(unsupported("a reference to a later WITH query").with_hint("reorder them")),
+            State::Started => return Err(misplaced_recursion("any part but the second term of a UNION")),
+            State::Recursing { is_read: true } => return Err(misplaced_recursion("more than one place")),
+            State::Recursing { is_read } => {
+                *is_read = true;
+                Source::WorkTable(entry.position)
+            }
+            State::Bound(outer) => {
+                self.references.extend(&*outer);
+                Source::With(entry.position)
+            }
+        };
+        Ok(Some((source, entry.fields.clone())))
+    }
+
+    /// The number of enclosing recursive queries that have read themselves so far.
+    pub(super) fn recursive_references(&self) -> usize {
+        self.with_names.iter().filter(|entry| matches!(entry.state, State::Recursing { is_read: true })).count()
+    }
+
+    /// Binds a part in which no enclosing recursive query may read itself.
+    pub(crate) fn without_recursion<T>(&mut self, place: &str, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let before = self.recursive_references();
+        let result = step(self)?;
+        if self.recursive_references() > before { Err(misplaced_recursion(place)) } else { Ok(result) }
+    }
+}

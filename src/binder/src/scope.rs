@@ -1,0 +1,247 @@
+//! The names that an expression can see. Each SELECT is a *level*, and a name means the innermost one that has it.
+
+use crate::Binder;
+use crate::errors::{at, invalid, unsupported};
+use crate::relation::{AggregateCall, Computed, Output, WindowCall};
+use model::error::closest_name;
+use model::{Code, Error, Result, Value, sqlstate};
+use scalar::{ColumnId, Expr, Field, Operation};
+use sqlparser::ast::{self, Ident};
+
+#[derive(Clone)]
+pub struct NamedColumn {
+    pub name: String,
+    pub id: ColumnId,
+}
+
+/// A table, a subquery, a function or a join in FROM.
+pub struct FromItem {
+    pub name: Option<String>,
+    pub columns: Vec<NamedColumn>,
+    /// Whether it is part of a join. Then that has its columns, and these are only found by a qualified name.
+    pub is_joined: bool,
+    /// Whether it is a function of one column, whose name alone means that column and not a record.
+    pub is_scalar: bool,
+    /// On the nullable side of an outer join, a column that is NULL only where the join has found no row.
+    pub mark: Option<ColumnId>,
+}
+
+impl FromItem {
+    pub fn new(name: Option<String>, columns: Vec<NamedColumn>) -> Self {
+        Self { name, columns, is_joined: false, is_scalar: false, mark: None }
+    }
+}
+
+/// The columns of one use of a table.
+pub struct KeyedColumns {
+    pub key: Vec<ColumnId>,
+    pub all: Vec<ColumnId>,
+}
+
+/// The place of an expression, which decides whether it may have aggregates, windows and set-returning calls.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Clause {
+    /// The select list, ORDER BY and DISTINCT ON.
+    Select,
+    GroupBy,
+    Having,
+    WindowDefinition,
+    /// Outside any query.
+    #[default]
+    Standalone,
+    /// One that allows none of them, by its name in messages.
+    Plain(&'static str),
+}
+
+impl Clause {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Select => "SELECT",
+            Self::GroupBy => "GROUP BY",
+            Self::Having => "HAVING",
+            Self::WindowDefinition => "window definitions",
+            Self::Standalone => "this expression",
+            Self::Plain(name) => name,
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct Level<'a> {
+    pub items: Vec<FromItem>,
+    pub keyed_tables: Vec<KeyedColumns>,
+    pub clause: Clause,
+    pub named_windows: &'a [ast::NamedWindowDefinition],
+    /// The calls that have been taken out of expressions, which read their results as columns.
+    pub aggregates: Vec<Computed<AggregateCall>>,
+    pub windows: Vec<Computed<WindowCall>>,
+    pub set_calls: Vec<Computed>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Reference {
+    /// 0 for the outermost level.
+    pub level: usize,
+    pub id: ColumnId,
+}
+
+pub fn folded(name: &Ident) -> String {
+    sql_syntax::fold_case(name).text
+}
+
+pub fn idents(name: &ast::ObjectName) -> Result<Vec<&Ident>> {
+    name.0.iter().map(|part| part.as_ident().ok_or_else(|| unsupported("a computed name"))).collect()
+}
+
+fn only_part(table: &ast::ObjectName) -> Result<&Ident> {
+    if let [table] = idents(table)?[..] { Ok(table) } else { Err(unsupported("a column name with a schema")) }
+}
+
+/// The columns that `*` stands for.
+pub fn exposed_columns(items: &[FromItem]) -> impl Iterator<Item = &NamedColumn> {
+    items.iter().filter(|item| !item.is_joined).flat_map(|item| &item.columns)
+}
+
+/// Errors: `InvalidStatement` if several columns have the name.
+pub fn find_column<'c>(columns: impl IntoIterator<Item = &'c NamedColumn>, name: &str) -> Result<Option<ColumnId>> {
+    let mut found = columns.into_iter().filter(|column| column.name == name);
+    match (found.next(), found.next()) {
+        (_, Some(_)) => Err(invalid(sqlstate::AMBIGUOUS_COLUMN, format!("column reference \"{name}\" is ambiguous"))),
+        (first, None) => Ok(first.map(|column| column.id)),
+    }
+}
+
+pub fn no_such_column<'c>(name: &str, known: impl Iterator<Item = &'c str>) -> Error {
+    let error = Error::new(Code::NoSuchColumn, format!("column \"{name}\" does not exist"));
+    closest_name(name, known)
+        .into_iter()
+        .fold(error, |error, near| error.with_hint(format!("did you mean \"{near}\"?")))
+}
+
+impl<'a> Binder<'a> {
+    pub(crate) fn in_new_level<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        self.outer_levels.push(std::mem::take(&mut self.level));
+        let result = step(self);
+        self.level = self.outer_levels.pop().unwrap_or_default();
+        result
+    }
+
+    pub(crate) fn in_clause<T>(&mut self, clause: Clause, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let enclosing = std::mem::replace(&mut self.level.clause, clause);
+        let result = step(self);
+        self.level.clause = enclosing;
+        result
+    }
+
+    /// Runs a step that sees only these items of the current level.
+    pub(crate) fn seeing<T>(&mut self, items: &mut Vec<FromItem>, step: impl FnOnce(&mut Self) -> T) -> T {
+        std::mem::swap(&mut self.level.items, items);
+        let result = step(self);
+        std::mem::swap(&mut self.level.items, items);
+        result
+    }
+
+    pub(crate) fn level_number(&self) -> usize {
+        self.outer_levels.len()
+    }
+
+    /// The levels with their numbers, innermost first.
+    fn levels(&self) -> impl Iterator<Item = (usize, &Level<'a>)> {
+        [(self.level_number(), &self.level)].into_iter().chain(self.outer_levels.iter().enumerate().rev())
+    }
+
+    pub(crate) fn new_columns(&mut self, fields: impl ExactSizeIterator<Item = Field>) -> Result<Vec<NamedColumn>> {
+        self.count_nodes(fields.len())?;
+        Ok(fields.map(|Field { name, ty }| NamedColumn { name, id: self.new_column(ty) }).collect())
+    }
+
+    /// Notes the use of a column, and returns it as an expression.
+    pub(crate) fn refer_to(&mut self, level: usize, id: ColumnId) -> Expr {
+        self.references.push(Reference { level, id });
+        self.columns[id.0].is_used = true;
+        self.column(id)
+    }
+
+    /// The uses of columns of this level and of enclosing ones, from a position in `references` on.
+    pub(crate) fn references_since(&self, start: usize) -> impl Iterator<Item = Reference> {
+        self.references[start..].iter().copied().filter(|reference| reference.level <= self.level_number())
+    }
+
+    /// Binds `column`, `table.column`, or `table` for its whole row.
+    pub(crate) fn name(&mut self, parts: &[&Ident]) -> Result<Expr> {
+        let result = match parts {
+            [name] => self.unqualified_name(name),
+            [table, column] => self.qualified_name(table, &folded(column)),
+            _ => Err(unsupported("a column name with a schema")),
+        };
+        result.map_err(|error| parts.iter().take(1).fold(error, |error, first| at(first.span)(error)))
+    }
+
+    fn unqualified_name(&mut self, ident: &Ident) -> Result<Expr> {
+        let name = folded(ident);
+        let found = self.levels().find_map(|(number, level)| {
+            find_column(exposed_columns(&level.items), &name).transpose().map(|id| (number, id))
+        });
+        match (found, self.item(ident)) {
+            (Some((level, id)), _) => Ok(self.refer_to(level, id?)),
+            (None, Ok((level, item))) if item.is_scalar => Ok(self.refer_to(level, item.columns[0].id)),
+            (None, Ok(_)) => self.row_of(ident),
+            (None, Err(_)) => Err(no_such_column(&name, exposed_columns(&self.level.items).map(|it| it.name.as_str()))),
+        }
+    }
+
+    fn qualified_name(&mut self, table: &Ident, name: &str) -> Result<Expr> {
+        let (level, item) = self.item(table)?;
+        let known = item.columns.iter().map(|column| column.name.as_str());
+        let id = find_column(&item.columns, name)?.ok_or_else(|| no_such_column(name, known))?;
+        Ok(self.refer_to(level, id))
+    }
+
+    fn item(&self, table: &Ident) -> Result<(usize, &FromItem)> {
+        let name = folded(table);
+        let is_named = |item: &&FromItem| item.name.as_ref() == Some(&name);
+        self.levels().find_map(|(number, level)| Some((number, level.items.iter().find(is_named)?))).ok_or_else(|| {
+            at(table.span)(Error::new(Code::NoSuchTable, format!("missing FROM-clause entry for table \"{name}\"")))
+        })
+    }
+
+    /// Expands `table.*`.
+    pub(crate) fn star_of(&mut self, table: &ast::ObjectName) -> Result<Vec<Output>> {
+        self.columns_of(only_part(table)?)
+    }
+
+    /// Binds `table.*` as one value.
+    pub(crate) fn whole_row(&mut self, table: &ast::ObjectName) -> Result<Expr> {
+        self.row_of(only_part(table)?)
+    }
+
+    /// A row that an outer join has not found is NULL, and no record of NULLs.
+    fn row_of(&mut self, table: &Ident) -> Result<Expr> {
+        let record = self.columns_of(table).and_then(|fields| self.record(fields))?;
+        let (level, &FromItem { mark: Some(mark), .. }) = self.item(table)? else { return Ok(record) };
+        let ty = record.ty.clone();
+        Ok(Expr::new(
+            Operation::Case,
+            [self.refer_to(level, mark), record, Expr::constant(Value::Null, ty.clone())],
+            ty,
+        ))
+    }
+
+    fn columns_of(&mut self, table: &Ident) -> Result<Vec<Output>> {
+        let (level, item) = self.item(table)?;
+        self.outputs_of(level, item.columns.clone())
+    }
+
+    /// Expands `*`.
+    pub(crate) fn star(&mut self) -> Result<Vec<Output>> {
+        self.outputs_of(self.level_number(), exposed_columns(&self.level.items).cloned().collect())
+    }
+
+    fn outputs_of(&mut self, level: usize, columns: Vec<NamedColumn>) -> Result<Vec<Output>> {
+        self.count_nodes(columns.len())?;
+        Ok(columns
+            .into_iter()
+            .map(|column| Output { value: self.refer_to(level, column.id), name: column.name })
+            .collect())
+    }
+}

@@ -1,0 +1,38 @@
+//! The entries of the table, by family. A new function needs only an entry in one of these files.
+
+mod aggregates;
+mod arrays;
+mod bits;
+mod bytes;
+mod comparisons;
+pub(crate) mod datetime;
+mod formatting;
+mod inet;
+mod json;
+mod numbers;
+mod patterns;
+mod strings;
+
+use crate::table::Table;
+use std::sync::LazyLock;
+
+/// The table of all built-in casts, operators and functions.
+pub fn builtins() -> &'static Table {
+    static TABLE: LazyLock<Table> = LazyLock::new(|| {
+        let mut table = Table::default();
+        aggregates::register(&mut table);
+        arrays::register(&mut table);
+        bits::register(&mut table);
+        bytes::register(&mut table);
+        comparisons::register(&mut table);
+        datetime::register(&mut table);
+        formatting::register(&mut table);
+        inet::register(&mut table);
+        json::register(&mut table);
+        numbers::register(&mut table);
+        patterns::register(&mut table);
+        strings::register(&mut table);
+        table
+    });
+    &TABLE
+}

@@ -1,0 +1,133 @@
+//! Compiles regular expressions, keeps the recent ones, and steps through their matches.
+
+use crate::errors::invalid_parameter;
+use crate::functions::strings::positions::Sequence;
+use crate::posix::{Groups, Options, Regex};
+use model::Result;
+use model::budget::Meter;
+use model::text::quoted;
+use std::cell::RefCell;
+use std::ops::Range;
+use std::rc::Rc;
+
+const CACHED_PATTERNS_MAX: usize = 16;
+/// The maximum of the states and the bytes of all cached patterns. The latest one stays even if it is larger.
+const CACHED_SIZE_MAX: usize = 100_000;
+
+struct Compiled {
+    pattern: String,
+    options: Options,
+    regex: Rc<Regex>,
+}
+
+thread_local! {
+    /// The pattern that was used last is the first.
+    static CACHE: RefCell<Vec<Compiled>> = const { RefCell::new(Vec::new()) };
+    /// Shared by all searches, so that many short ones also check the budget.
+    static METER: RefCell<Meter> = RefCell::default();
+}
+
+fn charge(steps: usize) -> Result<()> {
+    Ok(METER.with_borrow_mut(|meter| meter.add(steps))?)
+}
+
+/// For the functions that do not take the flag `g`.
+pub fn compile(pattern: &str, flags: &str) -> Result<Rc<Regex>> {
+    compile_with(pattern, Options::from_flags(flags.chars()), flags)
+}
+
+/// Also returns whether the flag `g` asks for all matches.
+pub fn compile_global(pattern: &str, flags: &str) -> Result<(Rc<Regex>, bool)> {
+    let options = Options::from_flags(flags.chars().filter(|flag| *flag != 'g'));
+    Ok((compile_with(pattern, options, flags)?, flags.contains('g')))
+}
+
+fn compile_with(pattern: &str, options: Option<Options>, flags: &str) -> Result<Rc<Regex>> {
+    let invalid = || invalid_parameter(format!("the flags {} are not valid for this function", quoted(flags)));
+    let options = options.ok_or_else(invalid)?;
+    CACHE.with_borrow_mut(|cache| {
+        if let Some(index) = cache.iter().position(|it| it.options == options && it.pattern == pattern) {
+            cache[..=index].rotate_right(1);
+        } else {
+            let regex = Rc::new(Regex::new(pattern, options)?);
+            charge(regex.state_count())?;
+            cache.insert(0, Compiled { pattern: pattern.into(), options, regex });
+            evict(cache);
+        }
+        Ok(Rc::clone(&cache[0].regex))
+    })
+}
+
+fn evict(cache: &mut Vec<Compiled>) {
+    let mut size = 0;
+    let fitting = cache.iter().take_while(|it| {
+        size += it.pattern.len() + it.regex.state_count();
+        size <= CACHED_SIZE_MAX
+    });
+    cache.truncate(fitting.count().clamp(1, CACHED_PATTERNS_MAX));
+}
+
+pub fn is_match(text: &str, pattern: &str, flags: &str) -> Result<bool> {
+    compile(pattern, flags)?.search(text, &charge)?.is_match()
+}
+
+/// One match. Its ranges are in bytes.
+pub struct Match(Groups);
+
+impl Match {
+    pub fn whole(&self) -> Range<usize> {
+        self.group(0).unwrap_or_default()
+    }
+
+    /// None if there is no such group, or if it took no part.
+    pub fn group(&self, number: usize) -> Option<Range<usize>> {
+        self.0.get(number)?.clone()
+    }
+
+    /// The groups that functions return. For a pattern without groups, that is the whole match.
+    pub fn captures(&self) -> &[Option<Range<usize>>] {
+        &self.0[usize::from(self.0.len() > 1)..]
+    }
+}
+
+/// The matches after the first `skipped` characters, which anchors and lookbehinds still see. An error ends them.
+pub fn matches<'a>(regex: &'a Regex, text: &'a str, skipped: usize) -> Result<impl Iterator<Item = Result<Match>>> {
+    let before = text.split_after(skipped).0;
+    let mut from = (before.length() == skipped).then_some(before.len());
+    let mut search = regex.search(text, &charge)?;
+    Ok(std::iter::from_fn(move || {
+        let found = search.find(from.take()?).transpose()?.map(Match);
+        from = match found.as_ref().map(Match::whole) {
+            // The same empty match must not be found again.
+            Ok(whole) if whole.is_empty() => text[whole.end..].chars().next().map(|next| whole.end + next.len_utf8()),
+            Ok(whole) => Some(whole.end),
+            Err(_) => None,
+        };
+        Some(found)
+    }))
+}
+
+/// The match at an index, counted from 0.
+pub fn nth_match(regex: &Regex, text: &str, skipped: usize, index: usize) -> Result<Option<Match>> {
+    let mut all = matches(regex, text, skipped)?;
+    all.by_ref().take(index).try_for_each(|found| found.map(drop))?;
+    all.next().transpose()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cache_is_bounded_and_keeps_a_pattern_that_is_in_use() {
+        let first = compile("a", "").unwrap();
+        for number in 0..100 {
+            compile(&number.to_string(), "").unwrap();
+            assert!(Rc::ptr_eq(&first, &compile("a", "").unwrap()));
+        }
+        assert!(!Rc::ptr_eq(&first, &compile("a", "i").unwrap()));
+        assert_eq!(CACHE.with_borrow(Vec::len), CACHED_PATTERNS_MAX);
+        compile(&" ".repeat(CACHED_SIZE_MAX), "x").unwrap();
+        assert_eq!(CACHE.with_borrow(Vec::len), 1);
+    }
+}

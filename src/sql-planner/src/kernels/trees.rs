@@ -1,0 +1,73 @@
+//! Evaluates a typed tree for each row of a batch, with the same code as everywhere else.
+
+use crate::forms;
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::ColumnarValue;
+use model::budget::Meter;
+use model::msgpack::{Reader, write_bool, write_int, write_nil, write_str};
+use model::{Code, Error, Result, Value};
+use postgres::datetime::DateOrder;
+use postgres::values::{ByteaOutput, IntervalStyle, Style};
+use scalar::evaluate::Inputs;
+use scalar::{Expr, Operation, encoding};
+use sql_functions::errors::to_datafusion_error;
+
+/// A row may take long, so the budget is checked after a few.
+const STEPS_PER_ROW: usize = 256;
+
+/// Encodes a tree with the session's settings. Its `ColumnId`s are positions among the call's columns.
+pub fn definition(expr: &Expr, style: &Style) -> Vec<u8> {
+    let mut out = Vec::new();
+    encoding::write_expr(expr, &mut out);
+    write_str(&mut out, &style.time_zone.to_string());
+    write_str(&mut out, style.date_order.map_or("", DateOrder::name));
+    match style.now_us {
+        Some(now_us) => write_int(&mut out, now_us),
+        None => write_nil(&mut out),
+    }
+    write_int(&mut out, style.extra_float_digits.into());
+    write_bool(&mut out, style.bytea_output == ByteaOutput::Escape);
+    write_bool(&mut out, style.interval_style == IntervalStyle::Iso8601);
+    out
+}
+
+fn read_style(reader: &mut Reader<'_>) -> Result<Style> {
+    let unknown = || Error::new(Code::Argument, "a fragment has a setting that this instance does not know");
+    Ok(Style {
+        time_zone: zones::TimeZone::parse(reader.str()?).ok_or_else(unknown)?,
+        date_order: DateOrder::of_style(reader.str()?),
+        now_us: if reader.take_nil() { None } else { Some(reader.int()?) },
+        extra_float_digits: reader.int()?.try_into().map_err(|_| unknown())?,
+        bytea_output: if reader.bool()? { ByteaOutput::Escape } else { ByteaOutput::Hex },
+        interval_style: if reader.bool()? { IntervalStyle::Iso8601 } else { IntervalStyle::Postgres },
+        ..Style::default()
+    })
+}
+
+pub fn evaluate(definition: &[u8], inputs: &[ColumnarValue], rows: usize, form: &DataType) -> DfResult<ArrayRef> {
+    let arrays = inputs.iter().map(|input| input.to_array(rows)).collect::<DfResult<Vec<_>>>()?;
+    evaluate_arrays(definition, &arrays, rows, form).map_err(to_datafusion_error)
+}
+
+fn evaluate_arrays(definition: &[u8], arrays: &[ArrayRef], rows: usize, form: &DataType) -> Result<ArrayRef> {
+    let mut reader = Reader::new(definition);
+    let (expr, style) = (encoding::read_expr(&mut reader)?, read_style(&mut reader)?);
+    let mut columns = vec![Vec::new().into_iter(); arrays.len()];
+    for node in expr.nodes() {
+        if let Operation::Column(id) = node.operation
+            && let Some(column) = columns.get_mut(id.0).filter(|column| column.len() == 0)
+        {
+            *column = forms::read(&arrays[id.0], &node.ty)?.into_iter();
+        }
+    }
+    let (mut row, mut results, mut meter) = (Vec::new(), Vec::with_capacity(rows), Meter::default());
+    for _ in 0..rows {
+        meter.add(STEPS_PER_ROW)?;
+        row.clear();
+        row.extend(columns.iter_mut().map(|column| column.next().unwrap_or(Value::Null)));
+        results.push(Inputs::new(&row, &[], &style).evaluate(&expr)?.into_owned());
+    }
+    forms::write(&results, &expr.ty, form)
+}

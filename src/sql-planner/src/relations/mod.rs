@@ -1,0 +1,211 @@
+//! Lowers the nodes of a query.
+//!
+//! A sort is not planned where it is written. Its keys travel up with the rows, also out of a subquery, to whatever
+//! depends on the order: a limit, an aggregate such as `array_agg`, or the result.
+
+mod aggregates;
+mod groups;
+mod limits;
+mod set_operations;
+mod sources;
+mod windows;
+
+pub use sources::Derived;
+
+use crate::Planner;
+use crate::exprs::{Lowered, call};
+use crate::forms::general_form;
+use binder::relation::{Computed, JoinKind, Relation, SortKey, Step, Window};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Column, JoinConstraint, JoinType, NullEquality, Spans, UnnestOptions};
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::{
+    self as df, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, Sort, cast, lit,
+};
+use generics::Plan;
+use model::Value;
+use scalar::{ColumnId, Expr, Type};
+use sql_engine::planning::outer_columns_of;
+use std::sync::Arc;
+
+pub struct Rows {
+    pub plan: LogicalPlan,
+    /// The order that the rows should have, but do not have yet.
+    pub order: Vec<SortKey>,
+}
+
+impl From<LogicalPlan> for Rows {
+    fn from(plan: LogicalPlan) -> Self {
+        Self { plan, order: Vec::new() }
+    }
+}
+
+pub fn subquery_of(plan: LogicalPlan) -> DfResult<df::Subquery> {
+    let outer = outer_columns_of(&plan)?.into_iter().map(|(field, name)| df::Expr::OuterReferenceColumn(field, name));
+    Ok(df::Subquery { outer_ref_columns: outer.collect(), subquery: Arc::new(plan), spans: Spans::new() })
+}
+
+fn filtered(plan: LogicalPlan, condition: df::Expr) -> DfResult<LogicalPlan> {
+    Filter::try_new(condition, Arc::new(plan)).map(LogicalPlan::Filter)
+}
+
+/// The engine runs a correlated subquery once for each distinct outer value, and computes those values a second time.
+fn check_volatile_calls(plan: &LogicalPlan) -> DfResult<()> {
+    let (mut is_volatile, mut is_correlated) = (false, false);
+    plan.apply_deep(&mut |node| {
+        is_volatile |= node.expressions().iter().any(df::Expr::is_volatile);
+        is_correlated |= node.contains_outer_reference();
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    if is_volatile && is_correlated {
+        Err(crate::unsupported("a volatile function beside a correlated subquery"))
+    } else {
+        Ok(())
+    }
+}
+
+impl Planner<'_> {
+    pub(crate) fn statement(&mut self) -> DfResult<LogicalPlan> {
+        let rows = self.relation(&self.query.query.relation)?;
+        let outputs = self.lower_all(self.query.query.outputs.iter().map(|it| &it.value), rows.plan.schema())?;
+        // A subquery among the outputs becomes a join, which must come before the sort.
+        let (plan, outputs) = self.extend(rows.plan, &outputs)?;
+        let plan = self.sorted(plan, &rows.order)?;
+        check_volatile_calls(&plan)?;
+        Ok(self.project(plan, &outputs)?.0)
+    }
+
+    pub(crate) fn relation(&mut self, relation: &Relation) -> DfResult<Rows> {
+        match relation {
+            Relation::OneRow => Ok(LogicalPlanBuilder::empty(true).build()?.into()),
+            Relation::Source(source, columns) => self.source(source, columns),
+            Relation::Join { kind, left, right, condition } => self.join(*kind, [left, right], condition.as_ref()),
+            Relation::Step(input, step) => self.relation(input).and_then(|rows| self.step(rows, step)),
+        }
+    }
+
+    fn step(&mut self, rows: Rows, step: &Step) -> DfResult<Rows> {
+        match step {
+            Step::Filter(condition) => Ok(Rows { plan: self.filter(rows.plan, condition)?, ..rows }),
+            Step::Compute(values) => Ok(Rows { plan: self.compute(rows.plan, values)?, ..rows }),
+            Step::Mark(column) if !self.query.columns[column.0].is_used => Ok(rows),
+            Step::Mark(column) => {
+                self.step(rows, &Step::Compute(vec![Computed { column: *column, value: Expr::boolean(true) }]))
+            }
+            Step::Expand { calls, ordinality } => self.expand(rows, calls, *ordinality),
+            Step::Aggregate { keys, sets, calls } => {
+                let calls: Vec<_> = calls
+                    .iter()
+                    .map(|it| Computed { column: it.column, value: (&it.value, self.type_of(it.column)) })
+                    .collect();
+                self.aggregate(rows, keys, sets.as_deref(), &calls)
+            }
+            Step::Window(calls) => calls.iter().try_fold(rows, |rows, call| self.window_call(rows, call)),
+            Step::Distinct(keys) => self.distinct(rows.plan, keys),
+            Step::DistinctOn { keys, order } => self.distinct_on(rows, keys, order),
+            Step::Sort(keys) => Ok(Rows { order: keys.clone(), ..rows }),
+            Step::Limit { offset, count, with_ties } => self.limit(rows, offset.as_ref(), count.as_ref(), *with_ties),
+        }
+    }
+
+    pub(crate) fn filter(&mut self, plan: LogicalPlan, condition: &Expr) -> DfResult<LogicalPlan> {
+        let condition = self.lower(condition, plan.schema())?;
+        filtered(plan, condition.expr)
+    }
+
+    fn sorted(&mut self, plan: LogicalPlan, order: &[SortKey]) -> DfResult<LogicalPlan> {
+        let mut expr = self.sort_exprs(order, plan.schema())?;
+        expr.retain(|key| key.expr.any_column_refs());
+        Ok(if expr.is_empty() { plan } else { LogicalPlan::Sort(Sort { expr, input: Arc::new(plan), fetch: None }) })
+    }
+
+    /// Returns a plan with just these values, and their columns.
+    pub(crate) fn project(&mut self, plan: LogicalPlan, values: &[Lowered]) -> DfResult<(LogicalPlan, Vec<Lowered>)> {
+        self.projection(plan, Vec::new(), values)
+    }
+
+    /// Like `project`, and keeps the columns of the input.
+    fn extend(&mut self, plan: LogicalPlan, values: &[Lowered]) -> DfResult<(LogicalPlan, Vec<Lowered>)> {
+        if values.is_empty() {
+            return Ok((plan, Vec::new()));
+        }
+        let kept = plan.schema().columns();
+        self.projection(plan, kept, values)
+    }
+
+    fn projection(
+        &mut self,
+        plan: LogicalPlan,
+        kept: Vec<Column>,
+        values: &[Lowered],
+    ) -> DfResult<(LogicalPlan, Vec<Lowered>)> {
+        let (mut exprs, mut columns): (Vec<_>, _) = (kept.into_iter().map(df::Expr::Column).collect(), Vec::new());
+        for value in values {
+            let name = self.new_name();
+            exprs.push(value.expr.clone().alias(&name.name));
+            columns.push(value.in_column(name));
+        }
+        Ok((LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?), columns))
+    }
+
+    fn compute(&mut self, plan: LogicalPlan, computed: &[Computed]) -> DfResult<LogicalPlan> {
+        let values = self.lower_all(computed.iter().map(|it| &it.value), plan.schema())?;
+        let (plan, columns) = self.extend(plan, &values)?;
+        self.columns.extend(computed.iter().map(|it| it.column).zip(columns));
+        Ok(plan)
+    }
+
+    fn join(&mut self, kind: JoinKind, sides: [&Relation; 2], condition: Option<&Expr>) -> DfResult<Rows> {
+        let (left, mut right) = (self.relation(sides[0])?.plan, self.relation(sides[1])?.plan);
+        if outer_columns_of(&right)?.iter().any(|(_, name)| left.schema().has_column(name)) {
+            right = LogicalPlan::Subquery(subquery_of(right)?);
+        }
+        let kind = match kind {
+            JoinKind::Inner => JoinType::Inner,
+            JoinKind::Left => JoinType::Left,
+            JoinKind::Right => JoinType::Right,
+            JoinKind::Full => JoinType::Full,
+        };
+        let filter = match condition {
+            Some(condition) => Some(self.lower(condition, &left.schema().join(right.schema())?)?.expr),
+            None => (kind != JoinType::Inner).then(|| lit(true)),
+        };
+        let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNothing);
+        Ok(LogicalPlan::Join(Join::try_new(left, right, Vec::new(), filter, kind, JoinConstraint::On, nulls, false)?)
+            .into())
+    }
+
+    /// Each call gives a list, and the lists are unnested together. The rows keep the order of the lists.
+    fn expand(&mut self, rows: Rows, calls: &[Computed], ordinality: Option<ColumnId>) -> DfResult<Rows> {
+        let Rows { mut plan, mut order } = rows;
+        let ascending = |value| SortKey { value, is_descending: false, are_nulls_first: false };
+        if !order.is_empty() {
+            // The lists of two rows with equal keys must not be interleaved.
+            let (numbered, number) = self.numbered(plan, "row_number", &Window { order, ..Window::default() })?;
+            (plan, order) = (numbered, vec![ascending(self.as_column(Lowered::general(number, Type::INT8)))]);
+        }
+        let mut plan = self.compute(plan, calls)?;
+        let mut lists: Vec<ColumnId> = calls.iter().map(|call| call.column).collect();
+        if let Some(column) = ordinality.or_else(|| (!order.is_empty()).then(|| self.new_id())) {
+            let length =
+                |id| Ok(cast(self.function("array_length", vec![self.columns[id].expr.clone()])?, DataType::Int64));
+            let longest = self.function("greatest", lists.iter().map(length).collect::<DfResult<_>>()?)?;
+            let bounds =
+                [Expr::constant(Value::Integer(1), Type::INT8), self.as_column(Lowered::general(longest, Type::INT8))];
+            plan = self.compute(
+                plan,
+                &[Computed { column, value: call("generate_series(int8,int8)", bounds, Type::INT8)? }],
+            )?;
+            lists.push(column);
+            order.push(ascending(Expr::column(column, Type::INT8)));
+        }
+        let mut names = Vec::new();
+        for list in self.columns.iter_mut().filter(|(id, _)| lists.contains(id)).map(|(_, list)| list) {
+            list.form = general_form(&list.ty);
+            names.extend(list.expr.try_as_col().cloned());
+        }
+        let options = UnnestOptions::new().with_preserve_nulls(false);
+        Ok(Rows { plan: LogicalPlanBuilder::from(plan).unnest_columns_with_options(names, options)?.build()?, order })
+    }
+}

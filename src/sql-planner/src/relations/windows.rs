@@ -1,0 +1,201 @@
+//! Window functions. Each call gets a node of its own, and those with the same window share a sort.
+
+use super::Rows;
+use super::aggregates::{Part, Parts};
+use crate::exprs::{Lowered, Purpose, common_form};
+use crate::forms::{Digits, general_form};
+use crate::{Planner, expected, unsupported};
+use binder::relation::{AggregateCall, Computed, Frame, FrameBound, Window, WindowCall};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::DFSchema;
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::expr::WindowFunction;
+use datafusion::logical_expr::{
+    self as df, LogicalPlan, SortExpr, WindowFrame, WindowFrameBound, WindowFrameUnits, lit,
+};
+use datafusion::scalar::ScalarValue;
+use model::interval::Interval;
+use model::{Value, sqlstate};
+use scalar::errors::data_error;
+use scalar::table::Kind;
+use scalar::{Base, Expr, Type};
+use sql_functions::errors::to_datafusion_error;
+use sql_functions::functions::window_lists::window_variant_name;
+use sqlparser::ast::WindowFrameUnits as Units;
+use std::sync::Arc;
+
+const INVALID_FRAME_OFFSET: &str = "22013";
+
+fn parts_of(plan: &LogicalPlan) -> Parts {
+    Parts { input: plan.schema().clone(), order: Vec::new(), is_window: true, is_correlated: false, list: Vec::new() }
+}
+
+fn check_offset(offset: &Lowered) -> DfResult<()> {
+    let is_valid = match offset.as_constant() {
+        None => return Err(unsupported("an offset of a frame that is not a constant")),
+        Some(Value::Null) => {
+            return Err(to_datafusion_error(data_error(
+                sqlstate::NULL_VALUE_NOT_ALLOWED,
+                "the offset of a frame is NULL",
+            )));
+        }
+        Some(Value::Integer(integer)) => *integer >= 0,
+        Some(Value::Double(float)) => *float >= 0.0,
+        Some(Value::Decimal(number)) => number.unscaled >= 0,
+        Some(Value::Text(text)) => text.parse::<Interval>().is_ok_and(|span| span.length_us() >= 0),
+        Some(_) => false,
+    };
+    is_valid.then_some(()).ok_or_else(|| {
+        to_datafusion_error(data_error(INVALID_FRAME_OFFSET, "the offset of a frame is negative or not finite"))
+    })
+}
+
+impl Planner<'_> {
+    pub(super) fn window_call(&mut self, rows: Rows, call: &Computed<WindowCall>) -> DfResult<Rows> {
+        let Computed { column, value: WindowCall { call, window } } = call;
+        let (mut parts, ty, mut window) = (parts_of(&rows.plan), self.type_of(*column), window.clone());
+        let value = match call.entry.kind {
+            Kind::Window => self.window_function(call, ty, &mut parts)?,
+            _ => self.split_aggregate(call, &ty, &mut parts)?,
+        };
+        // Without an order of its own, the function sees that of a sorted subquery, but all rows are still peers.
+        let name = call.entry.signature.name.as_str();
+        let counts_rows = window.frame.as_ref().is_none_or(|frame| frame.units == Units::Rows);
+        if window.order.is_empty()
+            && !rows.order.is_empty()
+            && counts_rows
+            && !name.ends_with("rank")
+            && name != "cume_dist"
+        {
+            window.order = rows.order.clone();
+            window.frame.get_or_insert(Frame {
+                units: Units::Rows,
+                start: FrameBound::Unbounded,
+                end: FrameBound::Unbounded,
+            });
+        }
+        let plan = self.window_node(rows.plan, &window, parts)?;
+        Ok(Rows { plan: self.compute(plan, &[Computed { column: *column, value }])?, ..rows })
+    }
+
+    /// Adds a column with `row_number` or `rank`.
+    pub(super) fn numbered(
+        &mut self,
+        plan: LogicalPlan,
+        name: &'static str,
+        window: &Window,
+    ) -> DfResult<(LogicalPlan, df::Expr)> {
+        let mut parts = parts_of(&plan);
+        let number = self.add_part(&mut parts, Part::new(name, Vec::new(), Type::INT8));
+        let plan = self.window_node(plan, window, parts)?;
+        self.lower(&number, &plan.schema().clone()).map(|number| (plan, number.expr))
+    }
+
+    fn window_function(&mut self, call: &AggregateCall, ty: Type, parts: &mut Parts) -> DfResult<Expr> {
+        let (name, mut values) =
+            (call.entry.signature.name.as_str(), self.lower_all(&call.arguments, &parts.input.clone())?);
+        if let Some(count) = values.get_mut(usize::from(name != "ntile")) {
+            match (count.as_constant(), name) {
+                (Some(Value::Null), _) => return Ok(Expr::constant(Value::Null, ty)),
+                (Some(Value::Integer(..=0)), "ntile" | "nth_value") => {
+                    let state = if name == "ntile" { "22014" } else { "22016" };
+                    return Err(to_datafusion_error(data_error(
+                        state,
+                        format!("the count of {name} must be positive"),
+                    )));
+                }
+                (Some(_), _) => count.expr = count.cast_to(&DataType::Int64)?,
+                (None, _) => return Err(unsupported(format_args!("a count of {name} that is not a constant"))),
+            }
+        }
+        let [value, offset, default] = &values[..] else {
+            return Ok(self.add_part(parts, Part::new(name, values.into_iter().map(|it| it.expr).collect(), ty)));
+        };
+        // DataFusion takes only a constant as the default. A second call tells whether there is a row.
+        let value = self.convert(value, &common_form([value, default], &ty))?;
+        let found = self.add_part(parts, Part::new(name, vec![value.expr, offset.expr.clone()], ty.clone()));
+        let has_row = self.add_part(parts, Part::new(name, vec![lit(true), offset.expr.clone()], Type::BOOL));
+        Ok(Expr::new(scalar::Operation::Case, [has_row, found, self.as_column(default.clone())], ty))
+    }
+
+    fn window_node(&mut self, input: LogicalPlan, window: &Window, parts: Parts) -> DfResult<LogicalPlan> {
+        if parts.list.is_empty() {
+            return Ok(input);
+        }
+        let partition = self.lower_all(&window.partition, input.schema())?;
+        let partition_by =
+            partition.iter().map(|key| self.key(key, Purpose::Equality)).collect::<DfResult<Vec<_>>>()?;
+        let mut order_by = self.sort_exprs(&window.order, input.schema())?;
+        let frame = self.frame(window, &mut order_by, input.schema())?;
+        let mut calls = Vec::new();
+        for Computed { value: part, .. } in &parts.list {
+            let aggregate =
+                || self.names.get_aggregate_meta(window_variant_name(part.name).unwrap_or(part.name)).map(Into::into);
+            let function: Option<df::WindowFunctionDefinition> =
+                self.names.get_window_meta(part.name).map(Into::into).or_else(aggregate);
+            let mut call = WindowFunction::new(expected(function, part.name)?, part.arguments.clone());
+            (call.params.partition_by, call.params.order_by, call.params.window_frame) =
+                (partition_by.clone(), order_by.clone(), frame.clone());
+            calls.push(df::Expr::from(call).alias(self.new_name().name));
+        }
+        let plan = LogicalPlan::Window(df::Window::try_new(calls, Arc::new(input))?);
+        self.name_parts(parts, plan.schema())?;
+        Ok(plan)
+    }
+
+    fn frame(&mut self, window: &Window, order: &mut [SortExpr], input: &DFSchema) -> DfResult<WindowFrame> {
+        let default = Frame { units: Units::Range, start: FrameBound::Unbounded, end: FrameBound::CurrentRow };
+        let frame = window.frame.as_ref().unwrap_or(&default);
+        let offsets = [&frame.start, &frame.end].into_iter().filter_map(|bound| match bound {
+            FrameBound::Preceding(offset) | FrameBound::Following(offset) => Some(offset),
+            _ => None,
+        });
+        let offsets = self.lower_all(offsets, input)?;
+        offsets.iter().try_for_each(check_offset)?;
+        let (units, form) = match (frame.units, order) {
+            (Units::Rows, _) => (WindowFrameUnits::Rows, DataType::UInt64),
+            (_, []) => return Ok(WindowFrame::new(None)),
+            (Units::Range, [sort]) if !offsets.is_empty() => {
+                let key = self.lower(&window.order[0].value, input)?;
+                let form = self.range_form(&key, &offsets)?;
+                sort.expr = Lowered { expr: sort.expr.clone(), ..key }.cast_to(&form)?;
+                (WindowFrameUnits::Range, if form.is_temporal() { offsets[0].form.clone() } else { form })
+            }
+            // Without offsets RANGE is the same as GROUPS, which DataFusion allows for keys of any type.
+            _ => (WindowFrameUnits::Groups, DataType::UInt64),
+        };
+        let mut offsets = offsets.iter();
+        let mut bound = |bound: &FrameBound, unbounded: fn(ScalarValue) -> WindowFrameBound| {
+            let mut offset =
+                || expected(offsets.next().and_then(|it| it.expr.as_literal()), "an offset")?.cast_to(&form);
+            match bound {
+                FrameBound::Unbounded => ScalarValue::try_new_null(&form).map(unbounded),
+                FrameBound::Preceding(_) => offset().map(WindowFrameBound::Preceding),
+                FrameBound::CurrentRow => Ok(WindowFrameBound::CurrentRow),
+                FrameBound::Following(_) => offset().map(WindowFrameBound::Following),
+            }
+        };
+        Ok(WindowFrame::new_bounds(
+            units,
+            bound(&frame.start, WindowFrameBound::Preceding)?,
+            bound(&frame.end, WindowFrameBound::Following)?,
+        ))
+    }
+
+    /// The form in which the offsets of RANGE are added to its key.
+    fn range_form(&self, key: &Lowered, offsets: &[Lowered]) -> DfResult<DataType> {
+        let form = match key.ty.base() {
+            Base::FLOAT4 | Base::FLOAT8 => Some(DataType::Float64),
+            Base::DATE | Base::TIMESTAMP => Some(general_form(&Base::TIMESTAMP.into())),
+            Base::TIMESTAMPTZ => self.style.time_zone.is_utc().then(|| key.form.clone()),
+            _ => {
+                let digits =
+                    offsets.iter().fold(Digits::of(&key.form), |all, it| Some(all?.max(Digits::of(&it.form)?)));
+                // The sum of two such decimals has the same form, which DataFusion compares with that of the key.
+                let fits = |it: &Digits| it.whole + it.scale < crate::forms::NARROW_DIGITS_MAX;
+                digits.filter(fits).map(|it| DataType::Decimal128(crate::forms::NARROW_DIGITS_MAX, it.scale as i8))
+            }
+        };
+        form.ok_or_else(|| unsupported(format_args!("RANGE with an offset over this value of the type {}", key.ty)))
+    }
+}

@@ -117,8 +117,9 @@ quick: deps ## build the module with little optimization into build/quick, for t
 	$(call place_module,quick,$(QUICK))
 
 # All packages are selected, so that their dependencies get the same features as in the other builds.
-build-tests: build ## build the module and the libraries that only the tests load
-	$(CARGO) build --release --workspace --lib
+build-tests: build ## build the module, and the libraries and programs that only the tests use
+	$(CARGO) build --release --workspace --lib --example bind --example plan
+	@$(foreach example,bind plan,$(call place,$(RELEASE)/examples/$(example),$(BUILD)/$(example));)
 	@$(call place,$(RELEASE)/libchecksum.so,$(BUILD)/checksum.so)
 	@$(call place,$(RELEASE)/libpicodata_floor.so,$(BUILD)/floor/picodata/core.so)
 	@$(call place,$(RELEASE)/libpicodata_trampolines.so,$(BUILD)/floor/picodata/peer.so)

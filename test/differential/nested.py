@@ -53,13 +53,13 @@ def result(call, argument):
 class Nested(Expressions):
     """The tables, views and functions of one schema, and queries over them."""
 
-    def __init__(self, random):
+    def __init__(self, random, function_count=4):
         super().__init__(random)
         self.aliases = 0
         self.named, self.creations, self.removals = [], [], []
         for number in range(1, 4):
             self._table(f"n{number}")
-        for number in range(1, 5):
+        for number in range(1, function_count + 1):
             self._function(f"f{number}")
         for number in range(1, 4):
             self._view(f"v{number}")

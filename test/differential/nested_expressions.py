@@ -98,6 +98,8 @@ class Expressions:
         return Term(f"{name}({', '.join(argument(of).text for of in parameters)})", kind)
 
     def any_call(self, scope):
+        if not self.functions:
+            return self.value("whole", scope, 1)
         return self.call(self.random.choice(self.functions)[2], scope, 1)
 
     def condition(self, scope, depth=2):

@@ -107,12 +107,14 @@ _PLACEMENT = re.compile(
 )
 
 
+def without_placement(sql):
+    return _PLACEMENT.sub("", sql) if re.match(r"\s*CREATE\s+TABLE", sql, re.IGNORECASE) else sql
+
+
 def run(connection, sql):
     """Runs a statement without picodata's placement clauses. Returns rows as tuples, or the number of rows
     changed."""
-    if re.match(r"\s*CREATE\s+TABLE", sql, re.IGNORECASE):
-        sql = _PLACEMENT.sub("", sql)
-    return execute(connection, sql)
+    return execute(connection, without_placement(sql))
 
 
 def execute(connection, sql, **options):

@@ -1,0 +1,1 @@
+"""Compares the crates `binder` and `scalar` with PostgreSQL directly, without a cluster."""

@@ -4,13 +4,16 @@
 //! password cannot take the place of a session. They cannot keep others from logging in either: at the limit, a new
 //! connection replaces the oldest pending one. That one first gets `GRACE` to finish, while new connections wait in the
 //! kernel's queue, so that a burst of honest clients is served and not dropped.
+//!
+//! *Lingering* connections, whose session has ended but whose client may still be reading, have a third limit. They
+//! delay neither a login nor a stop.
 
 use model::{Code, Error, Result, sqlstate};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 use tokio::time::{Instant, timeout_at};
 
 const GRACE: Duration = Duration::from_secs(1);
@@ -26,6 +29,7 @@ pub struct Connections {
     sessions: watch::Sender<usize>,
     pending_permits: Arc<Semaphore>,
     pending: Mutex<Pending>,
+    lingering_permits: Semaphore,
     admitted: AtomicU64,
     shed: AtomicU64,
 }
@@ -51,12 +55,14 @@ pub struct PendingSlot {
 pub struct SessionSlot(Arc<Connections>);
 
 impl Connections {
+    /// `pending_max` also limits the lingering connections.
     pub fn new(sessions_max: usize, pending_max: usize) -> Arc<Self> {
         Arc::new(Self {
             sessions_max,
             sessions: watch::Sender::new(0),
             pending_permits: Arc::new(Semaphore::new(pending_max)),
             pending: Mutex::default(),
+            lingering_permits: Semaphore::new(pending_max),
             admitted: 0.into(),
             shed: 0.into(),
         })
@@ -99,6 +105,11 @@ impl Connections {
         let message = format!("too many clients: this instance takes {} connections", self.sessions_max);
         Err(Error::precise(Code::LimitExceeded, sqlstate::TOO_MANY_CONNECTIONS, message)
             .with_hint("connect to another instance, or raise the option pg.connections_max"))
+    }
+
+    /// Counts a lingering connection until the permit is dropped; None at the limit.
+    pub fn add_lingering(&self) -> Option<SemaphorePermit<'_>> {
+        self.lingering_permits.try_acquire().ok()
     }
 
     /// Completes when there is no session.
@@ -149,6 +160,17 @@ mod tests {
         let (_new, ()) = tokio::join!(admit(), async move { old.evicted().await });
         assert!(began.elapsed() >= GRACE && recent.evicted().now_or_never().is_none());
         assert_eq!(connections.counts(), ConnectionCounts { sessions: 0, sessions_max: 1, pending: 2, shed: 1 });
+    }
+
+    #[tokio::test]
+    async fn lingering_connections_are_limited_and_delay_neither_a_login_nor_a_stop() {
+        let connections = Connections::new(1, 1);
+        let lingering = connections.add_lingering().unwrap();
+        assert!(connections.add_lingering().is_none());
+        assert!(connections.sessions_ended().now_or_never().is_some());
+        assert!(connections.admit().now_or_never().flatten().is_some() && connections.add_session(false).is_ok());
+        drop(lingering);
+        assert!(connections.add_lingering().is_some());
     }
 
     #[test]

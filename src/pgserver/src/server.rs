@@ -25,7 +25,7 @@ pub struct ServerOptions {
     /// With a certificate, logins without TLS are refused.
     pub certificate: Option<Certificate>,
     pub sessions_max: usize,
-    /// The limit on connections that have not logged in yet.
+    /// The limit on connections that have not logged in yet, and separately on those whose session has ended.
     pub pending_max: usize,
     pub threads: usize,
     pub on_thread_start: fn(),
@@ -116,7 +116,13 @@ async fn serve(context: Arc<LoginContext>, transport: Transport, peer: SocketAdd
         () = pending.evicted() => None,
     };
     drop(pending);
-    let Some((mut transport, session, _slot)) = accepted else { return };
+    let Some((mut transport, session, slot)) = accepted else { return };
     crate::session::run(&mut transport, session.client, session.statements).await;
-    transport.close().await;
+    let half_closed = transport.close().await;
+    drop(slot);
+    if let Some(connection) = half_closed
+        && let Some(_permit) = context.connections.add_lingering()
+    {
+        connection.linger().await;
+    }
 }

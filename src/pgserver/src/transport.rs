@@ -28,7 +28,7 @@ const IDLE_BUFFER_BYTES: usize = 4 << 10;
 const READ_BYTES_MIN: usize = 512;
 /// The size of the reads and writes of a stream of data.
 const CHUNK_BYTES: usize = 64 << 10;
-/// The time that a client has for reading the last messages.
+/// The time that a client has for reading the last messages: first until the kernel has them, and then once more.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The phases of the server's life, in their order.
@@ -60,6 +60,9 @@ pub struct Transport {
     phase: watch::Receiver<Phase>,
     has_sent_fatal: bool,
 }
+
+/// A connection whose output is complete, but may still be in the kernel's buffer.
+pub(crate) struct HalfClosed(TcpStream);
 
 enum Stream {
     Plain(TcpStream),
@@ -271,20 +274,37 @@ impl Transport {
         }
     }
 
-    /// Writes the remaining output and closes the connection.
-    pub(crate) async fn close(mut self) {
+    /// Writes the remaining output and closes the connection. After a fatal error it closes only the server's
+    /// direction, and returns the connection, because the client may still send.
+    pub(crate) async fn close(mut self) -> Option<HalfClosed> {
         if self.phase() == Phase::Closed && !self.has_sent_fatal {
             self.send_error(&shutdown_error(), ErrorSeverity::Fatal);
         }
         let finish = async {
             self.flush().await?;
             match &mut self.stream {
-                Stream::Plain(_) => Ok(()),
+                Stream::Plain(stream) => stream.shutdown().await,
                 Stream::Tls(stream) => stream.shutdown().await,
             }
         };
         // This fails only if the client has gone or does not read.
-        let _: Result<io::Result<()>, _> = tokio::time::timeout(CLOSE_TIMEOUT, finish).await;
+        tokio::time::timeout(CLOSE_TIMEOUT, finish).await.ok()?.ok()?;
+        self.has_sent_fatal.then(|| match self.stream {
+            Stream::Plain(socket) => HalfClosed(socket),
+            Stream::Tls(stream) => HalfClosed(stream.into_inner().0),
+        })
+    }
+}
+
+impl HalfClosed {
+    /// Discards input until the client closes the connection, or its time is over.
+    ///
+    /// The kernel answers input for a closed socket with a reset, and drops the output that it has not sent yet. A
+    /// client that is behind with reading would lose its last results, and the error that ended its session.
+    pub(crate) async fn linger(mut self) {
+        let mut sink = tokio::io::sink();
+        // The socket is closed whatever the outcome.
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, tokio::io::copy(&mut self.0, &mut sink)).await;
     }
 }
 

@@ -108,3 +108,31 @@ def test_a_client_that_sends_but_never_reads_is_held_back(small):
         assert value(other, "SELECT pg_terminate_backend(%s)", client.pid)
         listed = "SELECT count(*) FROM pg_stat_activity WHERE pid = %s"
         wait_until(lambda: value(other, listed, client.pid) == 0, "the end of the session")
+
+
+@pytest.mark.parametrize("tls", [False, True], ids=["plain", "tls"])
+def test_a_client_that_still_sends_gets_the_output_and_the_error_that_ended_its_session(factory, tls):
+    db = pg.start(with_http(factory.cluster(1)), tls=tls)[0]
+    with pg.RawClient.logged_in(db) as client:
+        # The answer is larger than the client's receive buffer, so its end waits in the server's socket.
+        client.send("Q", pg.string("SET idle_session_timeout = 1; SELECT repeat('x', 500000)"))
+        wait_metric(db, SESSIONS, 0)
+        client.send("Q", pg.string("SELECT 1"))
+        messages = client.until_closed()
+    assert [message.type for message in messages] == list("CTDCZE")
+    assert messages[2].values == [b"x" * 500_000]
+    assert (messages[-1].fields["S"], messages[-1].fields["C"]) == ("FATAL", "57P05")
+
+
+def test_the_connection_of_an_ended_session_is_closed_although_its_client_goes_on_sending(small):
+    with pg.RawClient.logged_in(small) as client:
+        client.query("SET idle_session_timeout = 1")
+        assert client.fatal_error()["C"] == "57P05"
+
+        def is_reset():
+            try:
+                client.sync()
+            except ConnectionError:
+                return True
+
+        wait_until(is_reset, "the server to close the socket")

@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tls::Certificate;
 
 const PENDING_MAX: usize = 1_024;
-/// Sessions may take half of the process's file descriptors, and pending logins an eighth.
+/// Sessions may take half of the process's file descriptors; pending logins and lingering connections an eighth each.
 const SESSIONS_SHARE_OF_OPEN_FILES: usize = 2;
 const PENDING_SHARE_OF_OPEN_FILES: usize = 8;
 /// The time that clients get, at the end of a stop, for reading their last results.

@@ -20,6 +20,8 @@ mod queries;
 pub mod relation;
 mod scope;
 
+pub use overloads::{RoutineDescription, RoutineParameter};
+
 use model::{Result, sqlstate};
 use postgres::values::Style;
 use relation::{BoundQuery, Subquery, WithQuery};
@@ -41,9 +43,13 @@ pub trait Catalog {
     fn table(&self, name: &[String]) -> Option<Arc<TableDescription>>;
     /// Finds an enum by its stored name.
     fn user_type(&self, name: &str) -> Option<Type>;
+    /// The users' functions that a call with this name can mean. None means a built-in function.
+    fn routines(&self, _name: &ast::ObjectName) -> Result<Vec<RoutineDescription>> {
+        Ok(Vec::new())
+    }
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Default, PartialEq)]
 pub struct TableDescription {
     pub name: String,
     pub columns: Vec<Field>,

@@ -107,6 +107,7 @@ pub fn write_expr(expr: &Expr, out: &mut Vec<u8>) {
             write_uint(out, 8);
             value.write_stored(out);
         }
+        Operation::Routine(number) => write_numbers(&[9, *number as i64], out),
         plain => {
             write_uint(out, (FIRST_PLAIN_TAG + PLAIN_OPERATIONS.iter().take_while(|it| *it != plain).count()) as u64)
         }
@@ -188,6 +189,7 @@ impl Decoder<'_, '_> {
             6 => Operation::Subquery(self.number()?),
             7 => Operation::Field(self.number()?),
             8 => Operation::Constant(Constant(read_value(self.reader, &ty)?)),
+            9 => Operation::Routine(self.number()?),
             tag => PLAIN_OPERATIONS.get(tag.wrapping_sub(FIRST_PLAIN_TAG)).ok_or_else(malformed)?.clone(),
         };
         Ok(Expr { operation, operands: self.list(Self::expr)?, ty })

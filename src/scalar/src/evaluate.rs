@@ -8,30 +8,44 @@ use model::{Code, Error, Result, Value, sqlstate};
 use postgres::values::Style;
 use std::borrow::Cow;
 
+/// Supplies the parameters of an expression on demand, and makes the calls that have no body here.
+pub trait Host {
+    fn parameter(&self, position: usize) -> Result<Cow<'_, Value>>;
+    /// Returns the value of a user's function, or of an entry without a body. Its operands are not evaluated yet.
+    fn call<'a>(&'a self, node: &'a Expr, inputs: &Inputs<'a>) -> Result<Value>;
+}
+
 /// The inputs of an expression.
 #[derive(Clone, Copy)]
 pub struct Inputs<'a> {
     /// By their `ColumnId`.
     columns: &'a [Value],
     parameters: &'a [Value],
+    host: Option<&'a dyn Host>,
     style: &'a Style,
     subject: &'a Value,
 }
 
 impl<'a> Inputs<'a> {
     pub fn new(columns: &'a [Value], parameters: &'a [Value], style: &'a Style) -> Self {
-        Self { columns, parameters, style, subject: &Value::Null }
+        Self { columns, parameters, host: None, style, subject: &Value::Null }
     }
 
-    /// Errors: those of the functions; `Unsupported` for a subquery, and for a function that has no body here.
+    #[inline]
+    pub fn of_host(host: &'a dyn Host, style: &'a Style) -> Self {
+        Self { columns: &[], parameters: &[], host: Some(host), style, subject: &Value::Null }
+    }
+
+    /// Errors: those of the functions; `Unsupported` for a subquery, and for a call that needs a missing `Host`.
     #[inline]
     pub fn evaluate(&self, expr: &'a Expr) -> Result<Cow<'a, Value>> {
         Ok(Cow::Borrowed(match &expr.operation {
             Operation::Constant(Constant(value)) => value,
             Operation::Column(id) => self.columns.get(id.0).ok_or_else(type_mismatch)?,
-            Operation::Parameter(position) => {
-                self.parameters.get(*position).ok_or_else(|| missing_parameter(*position))?
-            }
+            Operation::Parameter(position) => match self.host {
+                Some(host) => return host.parameter(*position),
+                None => self.parameters.get(*position).ok_or_else(|| missing_parameter(*position))?,
+            },
             Operation::Subject => self.subject,
             _ => return self.compute(expr).map(Cow::Owned),
         }))
@@ -40,6 +54,10 @@ impl<'a> Inputs<'a> {
     fn compute(&self, node: &'a Expr) -> Result<Value> {
         use Operation as O;
         match (&node.operation, &node.operands[..]) {
+            (O::Routine(_) | O::Call(Entry { body: None, .. }), _) => match self.host {
+                Some(host) => host.call(node, self),
+                None => Err(needs_host(node)),
+            },
             // Most calls have one or two arguments, which need no allocation.
             (O::Call(entry), [only]) => self.call(entry, node, &[self.evaluate(only)?]),
             (O::Call(entry), [left, right]) => self.call(entry, node, &[self.evaluate(left)?, self.evaluate(right)?]),
@@ -102,7 +120,7 @@ impl<'a> Inputs<'a> {
         match entry.body {
             _ if entry.is_strict && values.iter().any(|value| value.is_null()) => Ok(Value::Null),
             Some(body) => body(&Call { values, node, style: self.style }),
-            None => Err(unsupported(format_args!("{} in this place", entry.id))),
+            None => Err(needs_host(node)),
         }
     }
 
@@ -117,6 +135,14 @@ impl<'a> Inputs<'a> {
             from_value(&self.call(operator, &node, &[Cow::Borrowed(&*value), Cow::Borrowed(item)])?)
         };
         connect(array::elements(items, &right.ty).map(test), decisive)
+    }
+}
+
+#[cold]
+fn needs_host(node: &Expr) -> Error {
+    match node.operation {
+        Operation::Call(entry) => unsupported(format_args!("{} in this place", entry.id)),
+        _ => unsupported("a user-defined function in this place"),
     }
 }
 

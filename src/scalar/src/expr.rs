@@ -25,6 +25,8 @@ pub enum Operation {
     /// A position among the subqueries of the statement.
     Subquery(usize),
     Call(&'static Entry),
+    /// A call of a user's function, by the number that the binder's catalog has given it.
+    Routine(usize),
     /// Prints the operand, and reads that text as the type of the result.
     CastViaText,
     And,
@@ -113,7 +115,7 @@ impl Expr {
         std::iter::from_fn(move || pending.pop().inspect(|node| pending.extend(node.operands.iter().rev())))
     }
 
-    /// The tree does not show what a subquery calls, so that counts as volatile.
+    /// The tree does not show what a subquery or a user's function calls, so those count as volatile.
     pub fn volatility(&self) -> Volatility {
         let own = |node: &Self| match node.operation {
             Operation::Call(entry) | Operation::IsDistinct(entry) | Operation::Any(entry) | Operation::All(entry) => {
@@ -124,7 +126,7 @@ impl Expr {
             {
                 Volatility::Stable
             }
-            Operation::Subquery(_) => Volatility::Volatile,
+            Operation::Subquery(_) | Operation::Routine(_) => Volatility::Volatile,
             _ => Volatility::Immutable,
         };
         self.nodes().map(own).fold(Volatility::Immutable, Ord::max)
@@ -145,6 +147,7 @@ impl fmt::Display for Expr {
             Operation::Column(id) => return id.fmt(f),
             Operation::Parameter(position) => return write!(f, "${}:{:#}", position + 1, self.ty),
             Operation::Subquery(position) => write!(f, "subquery {position}")?,
+            Operation::Routine(number) => write!(f, "routine {number}")?,
             Operation::Subject => return f.write_str("subject"),
             Operation::Call(entry) if entry.id.starts_with("::") => write!(f, "::{:#}", self.ty)?,
             Operation::Call(entry) => f.write_str(&entry.signature.name)?,

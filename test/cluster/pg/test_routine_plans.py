@@ -172,8 +172,12 @@ def test_updates_by_key_that_fire_a_trigger_share_only_equal_assignments(pair):
     assert list(rows(pair[0])) == list(rows(pair[1]))
 
 
-def test_an_argument_is_not_printed_in_another_style_than_that_of_the_session(pair, conn):
-    conn.execute(LOOP.format("x := noted(length((at - at)::text))"))
-    conn.execute("SET IntervalStyle = iso_8601")
-    with pytest.raises(psycopg.errors.FeatureNotSupported):
-        conn.execute("SELECT looped(1)")
+def test_an_argument_is_printed_in_the_style_of_the_session(pair):
+    def in_iso_style(db):
+        with db.transaction(force_rollback=True):
+            db.execute("SET LOCAL IntervalStyle = iso_8601")
+            return value(db, "SELECT looped(1)")
+
+    for db in pair:
+        db.execute(LOOP.format("x := noted(length((at - at)::text))"))
+    assert in_iso_style(pair[0]) == in_iso_style(pair[1])

@@ -72,6 +72,13 @@ impl<'a> Binder<'a> {
             (function.parameters != FunctionArguments::None, "a second list of arguments"),
             (function.null_treatment.is_some(), "IGNORE NULLS or RESPECT NULLS"),
         ])?;
+        let routines = self.catalog.routines(&function.name)?;
+        if !routines.is_empty() {
+            let name = function.name.to_string();
+            check_plain_call(function, &name)?;
+            let arguments = self.arguments(argument_list(function)?)?;
+            return self.routine_call(&name, &routines, arguments);
+        }
         let name = function_name(&function.name)?;
         if is_aggregate_or_window(&name) {
             return self.aggregate_or_window(&name, function);

@@ -2,15 +2,17 @@
 
 mod polymorphism;
 mod ranking;
+mod routines;
 
 pub use polymorphism::array_of;
+pub use routines::{RoutineDescription, RoutineParameter};
 
 use crate::Binder;
 use crate::coercion::check_same_fields;
 use crate::errors::{invalid, unsupported};
 use model::{Code, Error, Result, Value, sqlstate};
 use polymorphism::Substitution;
-use scalar::table::{CastContext, Kind, Pattern};
+use scalar::table::{CastContext, Kind, Pattern, Signature};
 use scalar::{Entry, Expr, Operation, Type, builtins};
 
 /// The arguments of a call, as it is written.
@@ -23,18 +25,25 @@ pub struct Arguments {
     pub is_variadic: bool,
 }
 
+impl Arguments {
+    fn candidate<T>(&self, overload: T, signature: &Signature) -> Option<Candidate<T>> {
+        Candidate::new(overload, signature, self.values.len(), &self.names, self.is_variadic)
+    }
+}
+
 /// An overload that has a parameter for each argument.
-struct Candidate {
-    entry: &'static Entry,
+struct Candidate<T> {
+    overload: T,
+    result: Pattern,
     /// For each argument, the position of its parameter and what it must match.
     positions: Vec<usize>,
     patterns: Vec<Pattern>,
 }
 
-impl Candidate {
-    fn new(entry: &'static Entry, count: usize, names: &[String], has_array: bool) -> Option<Self> {
-        let parameters = &entry.signature.parameters;
-        let repeated = (entry.signature.is_variadic && !has_array).then(|| parameters.len() - 1);
+impl<T> Candidate<T> {
+    fn new(overload: T, signature: &Signature, count: usize, names: &[String], has_array: bool) -> Option<Self> {
+        let parameters = &signature.parameters;
+        let repeated = (signature.is_variadic && !has_array).then(|| parameters.len() - 1);
         let unnamed = count - names.len();
         let mut positions: Vec<usize> = (0..unnamed).map(|at| repeated.map_or(at, |last| at.min(last))).collect();
         for name in names {
@@ -46,13 +55,14 @@ impl Candidate {
         let pattern = |at: &usize| {
             parameters.get(*at).map(|it| if repeated == Some(*at) { it.pattern.element() } else { it.pattern.clone() })
         };
-        Some(Self { entry, patterns: positions.iter().map(pattern).collect::<Option<_>>()?, positions })
+        let patterns = positions.iter().map(pattern).collect::<Option<_>>()?;
+        Some(Self { overload, result: signature.result.clone(), positions, patterns })
     }
 }
 
 /// A chosen overload, with the types of this call.
-pub struct Resolved {
-    pub entry: &'static Entry,
+pub struct Resolved<T = &'static Entry> {
+    pub entry: T,
     positions: Vec<usize>,
     /// For each argument.
     pub targets: Vec<Type>,
@@ -66,23 +76,23 @@ fn is_exact(entry: &Entry, types: &[&Type]) -> bool {
         && parameters.iter().zip(types).all(|(it, ty)| it.pattern.exact().is_some_and(|declared| declared.is_same(ty)))
 }
 
-fn resolve(
-    candidates: impl Iterator<Item = Candidate>,
+fn resolve<T>(
+    candidates: impl Iterator<Item = Candidate<T>>,
     types: &[&Type],
     call: &dyn Fn() -> String,
-) -> Result<Resolved> {
+) -> Result<Resolved<T>> {
     const HINT: &str = "check the arguments, or add explicit casts";
     let missing = || Error::new(Code::NoSuchFunction, format!("{} does not exist", call())).with_hint(HINT);
     let fitting: Vec<_> = candidates.filter(|it| Substitution::find(&it.patterns, types).is_some()).collect();
     if fitting.is_empty() {
         return Err(missing());
     }
-    let Candidate { entry, positions, patterns } = ranking::choose(fitting, types)
+    let Candidate { overload, result, positions, patterns } = ranking::choose(fitting, types)
         .ok_or_else(|| invalid(sqlstate::AMBIGUOUS_FUNCTION, format!("{} is not unique", call())).with_hint(HINT))?;
     let substitution = Substitution::find(&patterns, types).ok_or_else(missing)?;
     let targets =
         patterns.iter().zip(types).map(|(pattern, ty)| substitution.apply(pattern, ty)).collect::<Result<_>>()?;
-    Ok(Resolved { entry, positions, targets, result: substitution.apply(&entry.signature.result, &Type::UNKNOWN)? })
+    Ok(Resolved { entry: overload, positions, targets, result: substitution.apply(&result, &Type::UNKNOWN)? })
 }
 
 /// Errors: `NoSuchFunction`; `InvalidStatement` if several overloads fit equally well.
@@ -96,7 +106,8 @@ pub fn resolve_operator(name: &str, types: &[&Type]) -> Result<Resolved> {
     };
     let exact = overloads().find(|entry| is_exact(entry, assumed));
     let entries = exact.into_iter().chain(overloads().take_while(|_| exact.is_none()));
-    resolve(entries.filter_map(|entry| Candidate::new(entry, types.len(), &[], false)), types, &|| match types {
+    let candidates = entries.filter_map(|entry| Candidate::new(entry, &entry.signature, types.len(), &[], false));
+    resolve(candidates, types, &|| match types {
         [left, right] => format!("operator {left} {name} {right}"),
         _ => format!("operator {name} {}", type_list(types)),
     })
@@ -104,10 +115,16 @@ pub fn resolve_operator(name: &str, types: &[&Type]) -> Result<Resolved> {
 
 /// Errors: as `resolve_operator`.
 pub fn resolve_function(name: &str, arguments: &Arguments) -> Result<Resolved> {
-    let types: Vec<&Type> = arguments.values.iter().map(|value| &value.ty).collect();
     let entries = builtins().by_name(name).filter(|entry| entry.kind != Kind::Operator);
-    let candidates =
-        entries.filter_map(|entry| Candidate::new(entry, types.len(), &arguments.names, arguments.is_variadic));
+    resolve_call(name, entries.filter_map(|entry| arguments.candidate(entry, &entry.signature)), arguments)
+}
+
+fn resolve_call<T>(
+    name: &str,
+    candidates: impl Iterator<Item = Candidate<T>>,
+    arguments: &Arguments,
+) -> Result<Resolved<T>> {
+    let types: Vec<&Type> = arguments.values.iter().map(|value| &value.ty).collect();
     resolve(candidates, &types, &|| format!("function {name}({})", type_list(&types)))
 }
 
@@ -145,31 +162,46 @@ impl Binder<'_> {
         self.apply(resolve_function(name, &arguments)?, arguments)
     }
 
-    /// Builds a call with one operand for each parameter, or several for `VARIADIC any`.
     pub(crate) fn apply(&mut self, resolved: Resolved, arguments: Arguments) -> Result<Expr> {
-        let Resolved { entry, positions, targets, result } = resolved;
-        let parameters = &entry.signature.parameters;
+        let signature = &resolved.entry.signature;
+        let default = |position: usize| {
+            let text = signature.parameters[position].default.clone();
+            Ok(Expr::constant(text.map_or(Value::Null, Value::Text), Type::UNKNOWN))
+        };
+        let operands = self.operands(&resolved, signature, arguments, &default)?;
+        Ok(Expr::new(Operation::Call(resolved.entry), operands, resolved.result))
+    }
+
+    /// Returns one operand for each parameter, or several for `VARIADIC any`.
+    fn operands<T>(
+        &mut self,
+        Resolved { positions, targets, .. }: &Resolved<T>,
+        signature: &Signature,
+        arguments: Arguments,
+        default: &dyn Fn(usize) -> Result<Expr>,
+    ) -> Result<Vec<Expr>> {
+        let parameters = &signature.parameters;
         let mut placed = Vec::with_capacity(parameters.len());
-        for ((value, target), position) in arguments.values.into_iter().zip(&targets).zip(&positions) {
+        for ((value, target), position) in arguments.values.into_iter().zip(targets).zip(positions) {
             placed.push((*position, self.coerce(value, target, CastContext::Implicit)?));
         }
         for (position, parameter) in parameters.iter().enumerate().filter(|(at, _)| !positions.contains(at)) {
-            let default = Expr::constant(parameter.default.clone().map_or(Value::Null, Value::Text), Type::UNKNOWN);
             let target = &parameter.pattern.exact().cloned().unwrap_or(Type::TEXT);
-            placed.push((position, self.coerce(default, target, CastContext::Implicit)?));
+            placed.push((position, self.coerce(default(position)?, target, CastContext::Implicit)?));
         }
         placed.sort_by_key(|(position, _)| *position);
         let mut operands: Vec<Expr> = placed.into_iter().map(|(_, operand)| operand).collect();
-        match (parameters.last().filter(|_| entry.signature.is_variadic), arguments.is_variadic) {
+        match (parameters.last().filter(|_| signature.is_variadic), arguments.is_variadic) {
             (Some(last), true) if last.pattern == Pattern::Any => {
-                return Err(unsupported(format_args!("VARIADIC in a call of {}", entry.signature.name)));
+                return Err(unsupported(format_args!("VARIADIC in a call of {}", signature.name)));
             }
-            (Some(last), false) if last.pattern != Pattern::Any => {
+            // A default is an array already.
+            (Some(last), false) if last.pattern != Pattern::Any && targets.len() >= parameters.len() => {
                 let items = operands.split_off(parameters.len() - 1);
                 operands.push(array_constructor(items, targets[parameters.len() - 1].clone())?);
             }
             _ => {}
         }
-        Ok(Expr::new(Operation::Call(entry), operands, result))
+        Ok(operands)
     }
 }

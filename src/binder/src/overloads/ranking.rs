@@ -12,7 +12,7 @@ use scalar::table::Pattern;
 use scalar::types::Category;
 
 /// None if the call is ambiguous.
-pub fn choose(mut candidates: Vec<Candidate>, types: &[&Type]) -> Option<Candidate> {
+pub fn choose<T>(mut candidates: Vec<Candidate<T>>, types: &[&Type]) -> Option<Candidate<T>> {
     keep_most(&mut candidates, types, Type::is_same);
     keep_most(&mut candidates, types, |declared, actual| {
         declared.is_same(actual) || declared.is_preferred() && declared.category() == actual.category()
@@ -28,8 +28,8 @@ pub fn choose(mut candidates: Vec<Candidate>, types: &[&Type]) -> Option<Candida
     candidates.pop().filter(|_| candidates.is_empty())
 }
 
-fn keep_most(candidates: &mut Vec<Candidate>, types: &[&Type], is_good: impl Fn(&Type, &Type) -> bool) {
-    let score = |candidate: &Candidate| {
+fn keep_most<T>(candidates: &mut Vec<Candidate<T>>, types: &[&Type], is_good: impl Fn(&Type, &Type) -> bool) {
+    let score = |candidate: &Candidate<T>| {
         let pairs = candidate.patterns.iter().zip(types);
         pairs.filter(|(pattern, actual)| pattern.exact().is_some_and(|declared| is_good(declared, actual))).count()
     };
@@ -49,7 +49,7 @@ fn is_preferred(pattern: &Pattern) -> bool {
 }
 
 /// None if the candidates want different categories there, and none a string.
-fn preference(candidates: &[Candidate], position: usize) -> Option<Preference> {
+fn preference<T>(candidates: &[Candidate<T>], position: usize) -> Option<Preference> {
     let patterns = || candidates.iter().map(|candidate| &candidate.patterns[position]);
     let categories = || patterns().map(Pattern::category);
     let unanimous = || categories().next().filter(|first| categories().all(|other| other == *first));
@@ -58,13 +58,13 @@ fn preference(candidates: &[Candidate], position: usize) -> Option<Preference> {
     Some(Preference { position, category, needs_preferred_type })
 }
 
-fn keep_best_for_literals(candidates: &mut Vec<Candidate>, types: &[&Type]) {
+fn keep_best_for_literals<T>(candidates: &mut Vec<Candidate<T>>, types: &[&Type]) {
     let literals = (0..types.len()).filter(|position| types[*position].is_unknown());
     let Some(preferences) = literals.map(|position| preference(candidates, position)).collect::<Option<Vec<_>>>()
     else {
         return;
     };
-    let fits = |candidate: &Candidate| {
+    let fits = |candidate: &Candidate<T>| {
         preferences.iter().all(|wanted| {
             let pattern = &candidate.patterns[wanted.position];
             pattern.category() == wanted.category && (is_preferred(pattern) || !wanted.needs_preferred_type)

@@ -8,6 +8,10 @@ use std::sync::Arc;
 /// The column type of NUMERIC without a precision.
 pub const PLAIN_NUMERIC: ColumnType = ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, scale: 10 };
 
+/// The type of a NUMERIC that a typed tree has computed. It has its own scale, and is text if no decimal holds it. Only
+/// variables have this type: `values::narrowed` converts it for all other places.
+pub const EXACT_NUMERIC: ColumnType = ColumnType::Decimal { precision: 0, scale: 0 };
+
 #[derive(Clone, Debug)]
 pub enum Datum {
     Scalar(Scalar),
@@ -66,6 +70,7 @@ impl Scalar {
     /// A NUMERIC without a precision keeps the scale of its value, which then becomes that of its type.
     pub fn new(value: Value, ty: ColumnType) -> Self {
         let ty = match (&value, ty) {
+            (_, EXACT_NUMERIC) => ty,
             (Value::Decimal(number), ColumnType::Decimal { scale, .. }) if number.scale != scale => {
                 ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, scale: number.scale }
             }

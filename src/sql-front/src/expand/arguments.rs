@@ -114,7 +114,7 @@ pub(crate) fn default_argument(parameter: &Parameter) -> Result<Expr> {
 }
 
 /// Like `default_argument`, for a call of an existing routine. The default does not call overloads created since.
-pub(super) fn stored_default(routine: &Routine, parameter: &Parameter, schema: &dyn Schema) -> Result<Expr> {
+pub(crate) fn stored_default(routine: &Routine, parameter: &Parameter, schema: &dyn Schema) -> Result<Expr> {
     let is_kept = |name: &str| {
         routine.needs.iter().any(|need| matches!(&need.on, PrivilegeTarget::Routine(called) if called == name))
     };

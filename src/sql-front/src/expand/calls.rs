@@ -70,6 +70,13 @@ impl<'a> WrittenCall<'a> {
     }
 }
 
+/// The users' functions that a call with this name can mean in an expression.
+pub(crate) fn functions_named(name: &ObjectName, schema: &dyn Schema) -> Vec<Arc<Routine>> {
+    // See `call_in`.
+    let call = (name.0.len() > 1).then(|| WrittenCall::new(name, &[], schema)).flatten();
+    call.map(|call| call.functions).unwrap_or_default()
+}
+
 /// The name and the arguments of an expression that may call a user-defined function.
 fn call_in(expr: &Expr) -> Option<(&ObjectName, &[FunctionArg])> {
     let Expr::Function(call) = expr else { return None };

@@ -8,8 +8,8 @@ use sql_cluster::Schema;
 use sql_syntax::call::{self, ExprRewriteHazards};
 use sql_syntax::locks::reject_locks;
 use sql_syntax::plain_select;
-use sql_syntax::walk::{self, RewritingVisitor};
-use sqlparser::ast::{self, Query, SelectItem, ValueWithSpan};
+use sql_syntax::walk::{self, ReadingVisitor, RewritingVisitor};
+use sqlparser::ast::{self, BinaryOperator, Expr, Query, SelectItem, ValueWithSpan};
 use std::collections::BTreeSet;
 
 /// Returns the query of a function, with `$1`, `$2` and so on for its inputs; None if it needs the interpreter.
@@ -37,6 +37,35 @@ pub(crate) fn inlinable_query(function: &Routine, schema: &dyn Schema) -> Result
 pub(crate) fn is_same_in_path(query: &Query, function: &Routine, path: &str, schema: &dyn Schema) -> Result<bool> {
     let with_path = Routine { settings: vec![("search_path".into(), path.into())], ..function.clone() };
     Ok(inlinable_query(&with_path, schema)?.is_some_and(|other| *other == *query))
+}
+
+/// Whether a function is one expression that may not read some argument. PostgreSQL does not evaluate it then.
+pub(crate) fn may_skip_argument(function: &Routine, schema: &dyn Schema) -> bool {
+    #[derive(Default)]
+    struct Reads {
+        placeholders: BTreeSet<usize>,
+        has_branch: bool,
+    }
+    impl ReadingVisitor for Reads {
+        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+            match expr {
+                Expr::Value(value) => self.placeholders.extend(placeholder_number(value)),
+                Expr::Case { .. } | Expr::BinaryOp { op: BinaryOperator::And | BinaryOperator::Or, .. } => {
+                    self.has_branch = true;
+                }
+                // A qualified name is that of a user's function, which may be inlined in turn.
+                Expr::Function(call) => {
+                    self.has_branch |= call.name.0.len() > 1 || call.name.to_string().eq_ignore_ascii_case("coalesce");
+                }
+                _ => {}
+            }
+            Ok(())
+        }
+    }
+    let Ok(Some(query)) = inlinable_query(function, schema) else { return false };
+    let mut reads = Reads::default();
+    call::expression_of(&query).is_some_and(|expr| walk::read(expr, &mut reads).is_ok())
+        && (reads.has_branch || reads.placeholders.len() < function.inputs().count())
 }
 
 /// Whether a query is a select list of plain values and nothing else.

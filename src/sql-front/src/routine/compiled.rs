@@ -74,7 +74,7 @@ pub(crate) struct Bound<T> {
     pub reads: Reads,
     /// For a write, the values that it assigns to columns: see `assigned_to_columns`.
     pub assigned: OnceLock<Vec<(Formula, ColumnType)>>,
-    /// For PERFORM, its only expression.
+    /// For PERFORM and a SELECT without FROM, its only expression.
     pub performed: OnceLock<Option<Formula>>,
     /// Tells it from all others in this process; None if it is bound again each time.
     pub id: Option<u64>,
@@ -89,6 +89,7 @@ pub(super) fn new_statement_id() -> u64 {
 
 impl<T> Bound<T> {
     /// Whether the records that it reads have the fields for which it was bound.
+    #[inline]
     pub fn has_fields_of(&self, variables: &[Datum]) -> bool {
         let record = |at: usize| variables.get(at).and_then(Datum::as_record);
         self.reads.row_types.iter().all(|(at, ty)| record(*at).is_some_and(|it| it.has_type(ty.as_ref())))

@@ -1,19 +1,22 @@
 //! The scalar expressions of an interpreted body, and the values of their placeholders.
 //!
-//! An expression without subqueries and user-defined functions is compiled to a program, once for each combination of
-//! rules and the types of its inputs. If it calls users' functions, `direct_calls` splits it. Any other runs as a query.
+//! Most get a `TypedTree`, once for each time zone and order of dates. One that does not is compiled to a program, once
+//! for each combination of rules and the types of its inputs. With subqueries or users' functions it runs as a query.
 
 use super::compiled::{Variants, new_statement_id};
-use super::direct_calls::DirectCalls;
 use super::embedded_json;
-use super::values::{PADDED_SCALE, record_json, record_text};
+use super::operands::input_type;
+use super::typed_tree::TypedTree;
+use super::values::{PADDED_SCALE, narrowed, record_json, record_text};
 use crate::body::datum::{Datum, Record, Scalar};
-use crate::expand::variables::{Input, Measure, RecordView};
+use crate::expand::variables::{Environment, Input, Measure, RecordView};
 use crate::program::{AllowedSteps, compile_over_variables, plan_over_variables, variable_of_placeholder};
 use crate::statement::Statement;
 use light::expr::Operator;
 use model::program::Step;
 use model::{ColumnType, CompiledExpression, Error, Result, Value};
+use postgres::dialect::Dialect;
+use postgres::values::Style;
 use sql_cluster::expression;
 use sql_cluster::rules::Rules;
 use sql_syntax::parts::select;
@@ -75,6 +78,7 @@ fn missing_variable() -> Error {
 }
 
 /// The value of a scalar variable or of a field, and its type.
+#[inline]
 pub(crate) fn stored_value<'v>(input: &Input, variables: &'v [Datum]) -> Result<(&'v Value, ColumnType)> {
     static NULL: Value = Value::Null;
     let found = match *input {
@@ -97,7 +101,7 @@ pub(crate) fn read_input(input: &Input, variables: &[Datum], zone: TimeZone) -> 
     Ok(match input {
         Input::Variable(_) | Input::Field { .. } => {
             let (value, ty) = stored_value(input, variables)?;
-            Scalar::new(value.clone(), ty)
+            narrowed(Scalar::new(value.clone(), ty))?
         }
         Input::Element { array, subscript } => {
             let (array, ty) = stored_value(array, variables)?;
@@ -159,9 +163,18 @@ fn view_of(record: &Record, view: RecordView, zone: TimeZone) -> Result<Scalar> 
 pub(crate) struct Formula {
     expr: Expr,
     extended_input: Option<usize>,
+    trees: Variants<TreeVariant>,
     programs: Variants<Program>,
     /// Its `query`, with an id like `Bound::id`.
     cached_query: OnceLock<Box<(Statement, u64)>>,
+}
+
+/// The settings with which the literals of a tree were read.
+#[derive(Debug)]
+struct TreeVariant {
+    dialect: Dialect,
+    is_postgres: bool,
+    tree: Option<Arc<TypedTree>>,
 }
 
 /// A formula as it is compiled for these rules and types of its inputs.
@@ -175,8 +188,6 @@ pub(crate) struct Program {
     pub ty: Option<ColumnType>,
     /// The same as `steps`, if that needs neither a kernel nor a conversion of its operands.
     pub native: Option<Native>,
-    /// For a formula without `steps`, its calls of users' functions, if it needs a query for nothing else.
-    pub calls: OnceLock<Option<Box<DirectCalls>>>,
 }
 
 /// An expression of the light executor. Its frame has NULL, and then these inputs.
@@ -227,7 +238,13 @@ impl Formula {
     pub fn new(expr: Expr) -> Self {
         let extended_input =
             extended_operand(&expr).and_then(variable_of_placeholder).filter(|input| count_reads(&expr, *input) == 1);
-        Self { expr, extended_input, programs: Variants::default(), cached_query: OnceLock::new() }
+        Self {
+            expr,
+            extended_input,
+            trees: Variants::default(),
+            programs: Variants::default(),
+            cached_query: OnceLock::new(),
+        }
     }
 
     /// The position of the input that the formula appends to, if it reads it in no other place.
@@ -248,19 +265,35 @@ impl Formula {
         Statement::Query(Box::new(select(vec![SelectItem::UnnamedExpr(self.expr.clone())], Vec::new(), None)))
     }
 
+    /// See `TypedTree::bind`. The tree has no constant that depends on the current time.
+    pub fn tree(
+        &self,
+        inputs: &[Input],
+        Style { time_zone, date_order, .. }: Style,
+        is_postgres: bool,
+        environment: Environment<'_>,
+    ) -> Option<Arc<TypedTree>> {
+        let dialect = Dialect { time_zone, date_order, ..Dialect::default() };
+        let bind = || {
+            let style = Style { time_zone, date_order, ..Style::default() };
+            let mut needs = SessionNeeds::default();
+            walk::read(&self.expr, &mut needs).ok().filter(|()| is_postgres || !needs.has_client_types)?;
+            let types = inputs.iter().map(|input| input_type(input, environment.variables).ok());
+            TypedTree::bind(&self.expr, types.collect::<Option<_>>()?, &style, is_postgres, environment.schema)
+        };
+        let known = self.trees.find(|known| known.dialect == dialect && known.is_postgres == is_postgres);
+        known
+            .unwrap_or_else(|| self.trees.add(TreeVariant { dialect, is_postgres, tree: bind().map(Arc::new) }))
+            .tree
+            .clone()
+    }
+
     pub fn program(&self, inputs: &[ColumnType], rules: Rules, kind: BodyKind) -> Arc<Program> {
         self.programs.find(|known| known.rules == rules && known.inputs == inputs).unwrap_or_else(|| {
             let (steps, ty) = self.compile(inputs, rules, kind).unzip();
             let native = steps.as_deref().and_then(|steps| Native::of(steps, rules));
             let steps = steps.map(|steps| CompiledExpression { text: String::new(), steps });
-            self.programs.add(Program {
-                rules,
-                inputs: inputs.to_vec(),
-                steps,
-                ty: ty.flatten(),
-                native,
-                calls: OnceLock::new(),
-            })
+            self.programs.add(Program { rules, inputs: inputs.to_vec(), steps, ty: ty.flatten(), native })
         })
     }
 

@@ -3,17 +3,19 @@
 //! A procedure that writes is one transaction. If its statements address rows by primary key, it is compiled to a
 //! [`Script`], which the master of its rows runs locally; if they also submit tasks, it runs like `BEGIN; ...; COMMIT`
 //! (`tasks`). Any other routine is interpreted on the instance that received the call (`exec::routine`), from a
-//! `compiled` body, its expressions (`formula`) and their `values`.
+//! `compiled` body, its expressions (`formula`, `typed_tree`) and their `values`.
 
+mod binder_catalog;
 mod compile;
 pub(super) mod compiled;
-pub(super) mod direct_calls;
 mod embedded_json;
 pub(super) mod formula;
 pub mod lua;
+pub(super) mod operands;
 mod script;
 mod tasks;
 pub(super) mod typed;
+pub(super) mod typed_tree;
 pub(super) mod values;
 
 pub use script::{Script, ScriptStorage};

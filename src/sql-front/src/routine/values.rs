@@ -2,7 +2,9 @@
 //!
 //! Variables hold a CHAR without its padding. A NUMERIC without a precision keeps the scale of its value.
 
-use crate::body::datum::{Field, PLAIN_NUMERIC, Record, RowType, Scalar, plain_type, unconstrained_type};
+use crate::body::datum::{
+    EXACT_NUMERIC, Field, PLAIN_NUMERIC, Record, RowType, Scalar, plain_type, unconstrained_type,
+};
 use crate::body::raise::display_text;
 use crate::dml::SourceCasts;
 use crate::routine::unpadded;
@@ -11,6 +13,9 @@ use model::msgpack::Reader;
 use model::types::TypeSpelling;
 use model::{Code, ColumnType, Decimal, Error, Result, Value, conversion, json, precision, text};
 use postgres::local_time::{convert_for_assignment, format_instant};
+use scalar::Numeric;
+use scalar::call::IntoValue;
+use scalar::numeric::Rounding;
 use sql_cluster::result::{ResultType, RowSet};
 use zones::TimeZone;
 
@@ -46,15 +51,74 @@ pub(crate) fn needs_no_conversion(source: &Scalar, to: &DeclaredType) -> bool {
         (Value::Integer(number), ColumnType::Integer) => i32::try_from(*number).is_ok(),
         (Value::Integer(_), ColumnType::BigInt) => true,
         (Value::Text(_), ColumnType::Text) => source.ty == ColumnType::Text,
+        (Value::Array(items), ColumnType::Array(_)) if source.ty == to.ty => items.iter().all(|item| match item {
+            Value::Integer(_) => to.ty.scalar().is_integer(),
+            Value::Text(_) => to.ty.scalar() == ColumnType::Text,
+            other => other.is_null(),
+        }),
         _ => false,
     };
     is_kept && to.domain.is_none()
+}
+
+/// Returns a value as an `EXACT_NUMERIC`, if a variable of this type keeps it as one.
+pub(crate) fn exact_value(source: &Scalar, to: &DeclaredType) -> Option<Value> {
+    match &source.value {
+        _ if !is_exact(to) || to.domain.is_some() => None,
+        value if source.ty == EXACT_NUMERIC => Some(value.clone()),
+        Value::Text(text) if text::is_text(source.ty) => text.parse::<Numeric>().ok().map(Numeric::into_value),
+        _ => None,
+    }
+}
+
+/// Gives an `EXACT_NUMERIC` a type that statements and programs know. Other values stay as they are.
+///
+/// Errors: `ValueOutOfRange`.
+pub(crate) fn narrowed(source: Scalar) -> Result<Scalar> {
+    if source.ty != EXACT_NUMERIC {
+        return Ok(source);
+    }
+    let value = match source.value {
+        Value::Text(text) => Value::Decimal(rounded(&text, &[EXACT_SCALE_MAX, PADDED_SCALE, 0])?.normalized()),
+        Value::Decimal(number) if number.scale > EXACT_SCALE_MAX => {
+            settle(source.value, &unconstrained_type(PLAIN_NUMERIC))
+        }
+        other => other,
+    };
+    Ok(Scalar::new(value, PLAIN_NUMERIC))
+}
+
+/// Like `narrowed`, without rounding more than an assignment to this type does.
+fn narrowed_for(source: Scalar, to: &DeclaredType) -> Result<Scalar> {
+    let text = match source.value {
+        _ if source.ty != EXACT_NUMERIC || is_exact(to) => return narrowed(source),
+        Value::Text(text) => text,
+        other => return Ok(Scalar::new(other, PLAIN_NUMERIC)),
+    };
+    let scale = match to.ty {
+        ColumnType::Decimal { scale, .. } => scale,
+        ty if ty.is_integer() => 0,
+        _ => return Ok(Scalar::text(text)),
+    };
+    Ok(Scalar::new(Value::Decimal(rounded(&text, &[scale])?), PLAIN_NUMERIC))
+}
+
+/// Rounds a number that no decimal holds, to the first of these scales with which one does.
+fn rounded(text: &str, scales: &[u8]) -> Result<Decimal> {
+    let number = text.parse::<Numeric>()?;
+    scales.iter().find_map(|scale| number.round((*scale).into(), Rounding::Nearest).ok()?.to_decimal()).ok_or_else(
+        || {
+            Error::new(Code::ValueOutOfRange, "numeric field overflow")
+                .with_hint("outside variables, a NUMERIC must be finite and have at most 38 digits")
+        },
+    )
 }
 
 /// Converts a value that is assigned.
 ///
 /// Errors: `WrongType`, `ValueOutOfRange`; those of a domain's constraints.
 pub(crate) fn convert(source: Scalar, to: &DeclaredType, zone: TimeZone) -> Result<Value> {
+    let source = narrowed_for(source, to)?;
     let value = match () {
         () if source.value.is_null() => Value::Null,
         () if is_exact(to) => exact_number(source)?,

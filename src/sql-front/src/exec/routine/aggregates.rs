@@ -3,7 +3,7 @@
 //! A transition function that is one expression runs as a PL/pgSQL function that returns it, so that the interpreter
 //! evaluates it without a query for each row.
 
-use super::interpreter::Interpreter;
+use super::interpreter::{ExpressionCache, Interpreter};
 use super::scope::RoutineEntry;
 use crate::body::datum::{Scalar, plain_type};
 use crate::ddl::aggregates::rights_on_functions;
@@ -89,7 +89,8 @@ impl Execution<'_> {
         columns: &[(String, ColumnType)],
     ) -> Result<Value> {
         let scope = self.enter_routine(&function.routine, RoutineEntry::Function).await?;
-        let mut interpreter = Interpreter::new(self, &scope, function);
+        let mut cache = ExpressionCache::default();
+        let mut interpreter = Interpreter::new(self, &scope, function, &mut cache);
         interpreter.set_arguments(arguments)?;
         let rows = interpreter.run_function(columns).await?;
         Ok(rows.into_iter().flatten().next().unwrap_or(Value::Null))

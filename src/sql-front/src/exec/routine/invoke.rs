@@ -3,7 +3,7 @@
 //! Compiled bodies share the executor's cache with procedures. Those of triggers are compiled for each table, because
 //! the fields of NEW and OLD are part of their bound statements.
 
-use super::interpreter::{Interpreter, holds};
+use super::interpreter::{ExpressionCache, Interpreter, holds};
 use super::scope::RoutineEntry;
 use crate::body::datum::{Datum, Record, Scalar, row_type_of};
 use crate::body::{Action, Body};
@@ -52,7 +52,8 @@ impl Execution<'_> {
             }
             let scope = self.enter_routine(routine, RoutineEntry::Function).await?;
             let procedure = self.executor.procedure(routine, &*scope.execution("", &[]).cluster.schema())?;
-            let mut interpreter = Interpreter::new(self, &scope, &procedure);
+            let mut cache = ExpressionCache::default();
+            let mut interpreter = Interpreter::new(self, &scope, &procedure, &mut cache);
             interpreter.set_arguments(arguments)?;
             interpreter.run_function(columns).await
         })
@@ -73,7 +74,8 @@ impl Execution<'_> {
             })?;
             // The condition is not within the trigger yet, as `pg_trigger_depth` shows.
             let scope = self.enter_routine(&condition.routine, RoutineEntry::Function).await?;
-            let mut interpreter = Interpreter::new(self, &scope, &condition);
+            let mut cache = ExpressionCache::default();
+            let mut interpreter = Interpreter::new(self, &scope, &condition, &mut cache);
             interpreter.set_trigger_rows(call)?;
             interpreter.run().await?;
             match interpreter.take_returned()? {
@@ -101,7 +103,8 @@ impl Execution<'_> {
                     let compiled = CompiledBody::for_table(routine::parse(&function, &*schema)?, call.table, &*schema)?;
                     Ok(Procedure::interpreted(Arc::clone(&function), compiled))
                 })?;
-            let mut interpreter = Interpreter::new(self, &scope, &procedure);
+            let mut cache = ExpressionCache::default();
+            let mut interpreter = Interpreter::new(self, &scope, &procedure, &mut cache);
             interpreter.run_trigger(call).await
         })
     }

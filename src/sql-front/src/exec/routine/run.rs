@@ -1,6 +1,6 @@
 //! Executes CALL and DO on a worker thread: sends a script to its master, or interprets the body step by step.
 
-use super::interpreter::Interpreter;
+use super::interpreter::{ExpressionCache, Interpreter};
 use super::scope::RoutineEntry;
 use crate::dml::{SourceCasts, parse_timestamptz_columns};
 use crate::exec::Execution;
@@ -120,7 +120,8 @@ impl Execution<'_> {
             if procedure.needs_transaction(&*self.cluster.schema()) {
                 scope.execution("", &[]).require_transaction().await?;
             }
-            let mut interpreter = Interpreter::new(self, &scope, procedure);
+            let mut cache = ExpressionCache::default();
+            let mut interpreter = Interpreter::new(self, &scope, procedure, &mut cache);
             interpreter.set_arguments(arguments)?;
             match &procedure.transaction {
                 Some(statements) => interpreter.run_as_transaction(statements).await.map(StatementResult::Count),

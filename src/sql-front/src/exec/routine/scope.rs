@@ -1,7 +1,7 @@
 //! The surroundings of an interpreted routine: its privileges, its run-time parameters, and its place among the
 //! routines of a client's call.
 //!
-//! A function runs in the middle of a query, and a trigger in the middle of a write. Each call therefore gets a
+//! A function runs in the middle of a query, and a trigger in the middle of a write. Such a call therefore gets a
 //! `Cluster` of its own, which shares only the transaction with the calling statement. `nested_statements` runs the
 //! statements of a body, and `transaction_control` has its subtransactions and commits.
 
@@ -13,6 +13,7 @@ use postgres::activity::cancelled_error;
 use postgres::session::{ClientSession, Severity};
 use postgres::variables::Checkpoint;
 use sql_cluster::{BodyOptions, Cluster, UndoPoint, own_search_path};
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use zones::TimeZone;
@@ -50,11 +51,32 @@ pub(crate) struct Nesting {
     pub(super) is_read_only: bool,
 }
 
+impl Nesting {
+    /// Errors: `LimitExceeded` beyond `NESTING_DEPTH_MAX`.
+    fn within(self, routine: &Routine, entry: RoutineEntry) -> Result<Self> {
+        if self.depth >= NESTING_DEPTH_MAX {
+            let message = format!("stack depth limit exceeded: routines and triggers nest {NESTING_DEPTH_MAX} deep");
+            return Err(Error::precise(Code::LimitExceeded, sqlstate::STATEMENT_TOO_COMPLEX, message)
+                .with_hint("check that the recursion ends, or write it as a loop"));
+        }
+        let is_procedure = entry == RoutineEntry::Procedure;
+        let may_commit =
+            is_procedure && routine.language == Language::Plpgsql && !routine.as_owner && routine.settings.is_empty();
+        Ok(Self {
+            triggers: self.triggers + usize::from(entry == RoutineEntry::Trigger),
+            depth: self.depth + 1,
+            is_within_statement: self.is_within_statement || !is_procedure,
+            is_atomic: self.is_atomic || !may_commit,
+            is_read_only: !is_procedure && !routine.is_volatile(),
+        })
+    }
+}
+
 /// A call of a routine, which lasts until this is dropped.
 pub(crate) struct RoutineScope<'a> {
     caller: &'a Execution<'a>,
     cluster: Arc<dyn Cluster>,
-    context: StatementContext,
+    context: Cow<'a, StatementContext>,
     nesting: Nesting,
     _settings: Option<AppliedSettings>,
 }
@@ -87,23 +109,8 @@ impl Execution<'_> {
     ///
     /// Errors: `LimitExceeded` beyond `NESTING_DEPTH_MAX`; those of its SET clauses and of `check_interrupts`.
     pub(crate) async fn enter_routine(&self, routine: &Routine, entry: RoutineEntry) -> Result<RoutineScope<'_>> {
-        let outer = self.nesting;
-        if outer.depth >= NESTING_DEPTH_MAX {
-            let message = format!("stack depth limit exceeded: routines and triggers nest {NESTING_DEPTH_MAX} deep");
-            return Err(Error::precise(Code::LimitExceeded, sqlstate::STATEMENT_TOO_COMPLEX, message)
-                .with_hint("check that the recursion ends, or write it as a loop"));
-        }
+        let nesting = self.nesting.within(routine, entry)?;
         self.check_interrupts().await?;
-        let is_procedure = entry == RoutineEntry::Procedure;
-        let may_commit =
-            is_procedure && routine.language == Language::Plpgsql && !routine.as_owner && routine.settings.is_empty();
-        let nesting = Nesting {
-            triggers: outer.triggers + usize::from(entry == RoutineEntry::Trigger),
-            depth: outer.depth + 1,
-            is_within_statement: outer.is_within_statement || !is_procedure,
-            is_atomic: outer.is_atomic || !may_commit,
-            is_read_only: !is_procedure && !routine.is_volatile(),
-        };
         self.context.call.session_user(&**self.cluster);
         let owner = routine.as_owner.then(|| self.cluster.schema().owner_of_routine(&routine.name));
         let cluster = self.cluster.for_body(BodyOptions {
@@ -112,9 +119,9 @@ impl Execution<'_> {
             search_path: own_search_path(routine).filter(|_| self.cluster.client_session().is_none()),
         })?;
         // The client's limit on rows is meant for the result that it receives.
-        let rows_max = if is_procedure { self.context.rows_max } else { usize::MAX };
+        let rows_max = if entry == RoutineEntry::Procedure { self.context.rows_max } else { usize::MAX };
         let deadline = self.deadline.min(Instant::now() + TIMEOUT_MAX);
-        let context = StatementContext { row_sink: None, rows_max, deadline, ..self.context.clone() };
+        let context = Cow::Owned(StatementContext { row_sink: None, rows_max, deadline, ..self.context.clone() });
         Ok(RoutineScope { caller: self, cluster, context, nesting, _settings: self.apply_routine_settings(routine)? })
     }
 
@@ -157,6 +164,18 @@ impl Execution<'_> {
 }
 
 impl RoutineScope<'_> {
+    /// Begins the call of a function that has neither SECURITY DEFINER nor SET, between two statements of this body.
+    ///
+    /// Errors: `LimitExceeded` beyond `NESTING_DEPTH_MAX`.
+    pub(super) fn enter_callee(&self, function: &Routine) -> Result<RoutineScope<'_>> {
+        let context = match self.context.rows_max {
+            usize::MAX => Cow::Borrowed(&*self.context),
+            _ => Cow::Owned(StatementContext { rows_max: usize::MAX, ..StatementContext::clone(&self.context) }),
+        };
+        let nesting = self.nesting.within(function, RoutineEntry::Function)?;
+        Ok(RoutineScope { caller: self.caller, cluster: Arc::clone(&self.cluster), context, nesting, _settings: None })
+    }
+
     pub(crate) fn cluster(&self) -> &dyn Cluster {
         &*self.cluster
     }

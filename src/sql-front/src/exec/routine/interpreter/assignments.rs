@@ -5,10 +5,10 @@
 
 use super::Interpreter;
 use super::memory::{check_value_size, datum_bytes, row_bytes};
-use crate::body::datum::{Datum, Record, Scalar, plain_type};
+use crate::body::datum::{Datum, EXACT_NUMERIC, Record, Scalar, plain_type};
 use crate::body::{Expression, Target};
 use crate::routine::compiled::StoredType;
-use crate::routine::values::{convert, convert_record, needs_no_conversion, settle_record};
+use crate::routine::values::{convert, convert_record, exact_value, needs_no_conversion, settle_record};
 use crate::statement::DeclaredType;
 use light::value::heap_bytes;
 use model::array::{ELEMENTS_MAX, too_many_elements};
@@ -78,6 +78,14 @@ impl Interpreter<'_> {
         convert(source, to, schema.time_zone())
     }
 
+    /// Like `assigned_value`, for a place that can hold an `EXACT_NUMERIC`.
+    pub(super) fn assigned_scalar(&self, source: Scalar, to: &DeclaredType) -> Result<Scalar> {
+        match self.uses_binder().then(|| exact_value(&source, to)).flatten() {
+            Some(value) => Ok(Scalar { value, ty: EXACT_NUMERIC }),
+            None => self.assigned_value(source, to).map(|value| Scalar::new(value, to.ty)),
+        }
+    }
+
     fn change(&self, target: &Target, datum: Datum) -> Result<Change> {
         let variable = target.variable;
         let converted = if self.is_whole_record(target) {
@@ -91,12 +99,11 @@ impl Interpreter<'_> {
                 _ => settle_record(record),
             })
         } else {
-            let declared = self.scalar_type(target)?;
-            let value = self.assigned_value(self.scalar_of(datum)?, declared)?;
+            let (declared, source) = (self.scalar_type(target)?, self.scalar_of(datum)?);
             if let Some(position) = self.field_position(target)? {
-                return Ok(Change::Field { record: variable, position, value });
+                return Ok(Change::Field { record: variable, position, value: self.assigned_value(source, declared)? });
             }
-            Datum::Scalar(Scalar::new(value, declared.ty))
+            Datum::Scalar(self.assigned_scalar(source, declared)?)
         };
         if converted.is_null() && self.compiled.body.variables[variable].is_not_null {
             let message = format!("variable \"{}\" is NOT NULL, but the value is NULL", self.name_of(variable));

@@ -1,88 +1,112 @@
-//! Calls users' functions from an expression, without a query: see `routine::direct_calls`.
+//! Calls users' functions from an expression, without a query.
+//!
+//! No statement of the caller is running then. So a callee with the same role and settings shares the caller's
+//! `Cluster`, and the caller keeps the callee's compiled body and cache for its next call.
 
-use super::Interpreter;
-use crate::body::Fragment;
+use super::cache::ExpressionCache;
+use super::{Interpreter, Start};
 use crate::body::datum::Scalar;
 use crate::exec::routine::nested_statements::on_deep_stack;
-use crate::routine::direct_calls::{Call, DirectCalls, Operand};
-use crate::routine::formula::{Formula, Inputs, Program};
-use crate::routine::unpadded;
-use crate::statement::Statement;
+use crate::exec::routine::scope::RoutineEntry;
+use crate::routine::Procedure;
+use crate::routine::typed_tree::CalledRoutine;
 use futures::future::BoxFuture;
-use model::{Result, Value};
-use sql_cluster::FunctionCaller;
-use sql_syntax::call::expression_of;
-use sqlparser::ast::Expr;
-use zones::TimeZone;
+use model::{Code, Error, Result, Routine, Value};
+use sql_cluster::rules::Rules;
+use std::sync::{Arc, MutexGuard, PoisonError};
 
-fn only_expression(statement: &Statement) -> Option<&Expr> {
-    if let Statement::Query(query) = statement { expression_of(query) } else { None }
+/// A function that the body has called.
+pub(super) struct Callee {
+    procedure: Arc<Procedure>,
+    rules: Rules,
+    /// The generation in which it was looked up.
+    generation: u64,
+    cache: Box<ExpressionCache>,
+}
+
+enum Lookup {
+    InSameScope(Callee),
+    /// The function has SECURITY DEFINER or a SET clause.
+    InOwnScope(Arc<Routine>),
 }
 
 impl Interpreter<'_> {
-    /// Returns the calls of a formula that has no steps, if it needs no query and the caller may make them.
-    pub(super) fn admitted_calls<'p>(&self, formula: &Formula, program: &'p Program) -> Option<&'p DirectCalls> {
-        if self.is_basic() {
-            return None;
+    /// Returns the result as an operand of a typed tree.
+    pub(super) async fn call_routine(&self, called: &CalledRoutine, arguments: Vec<Scalar>) -> Result<Value> {
+        if self.cache.progress.is_check_due() {
+            self.check_interrupts().await?;
         }
-        let calls = program.calls.get_or_init(|| DirectCalls::of(formula, program, &*self.schema()).map(Box::new));
-        // Only a query refuses the conversions to text that it cannot make in the session's styles.
-        let has_other_styles =
-            || self.schema().dialect().is_some_and(|it| it.rounds_floats || it.escapes_bytes || it.has_iso_intervals);
-        let calls = calls.as_deref().filter(|calls| !(calls.has_programs() && has_other_styles()));
-        calls.filter(|calls| self.execution().admit_at(calls.definitions_version, &calls.needs))
+        let lookup = self.look_up(&called.name)?;
+        let has_null = arguments.iter().any(|argument| argument.value.is_null());
+        match lookup {
+            Lookup::InSameScope(mut callee) => {
+                let result = match callee.procedure.routine.is_strict && has_null {
+                    true => Ok(Value::Null),
+                    false => on_deep_stack(self.call_in_same_scope(&mut callee, called, arguments)).await,
+                };
+                self.callees().push(callee);
+                result
+            }
+            Lookup::InOwnScope(routine) if routine.is_strict && has_null => Ok(Value::Null),
+            Lookup::InOwnScope(routine) => on_deep_stack(self.call_in_own_scope(&routine, called, arguments)).await,
+        }
     }
 
-    /// Makes the calls, and returns the value of their expression.
-    pub(super) fn make_calls<'s>(
+    fn callees(&self) -> MutexGuard<'_, Vec<Callee>> {
+        self.cache.callees.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn look_up(&self, name: &str) -> Result<Lookup> {
+        let (generation, mut callees) = (self.cache.progress.generation(), self.callees());
+        let known = callees.iter().position(|it| it.procedure.routine.name == name).map(|at| callees.swap_remove(at));
+        drop(callees);
+        let stale = match known {
+            Some(callee) if callee.generation == generation => return Ok(Lookup::InSameScope(callee)),
+            other => other,
+        };
+        let schema = self.schema();
+        let missing = || Error::new(Code::NoSuchFunction, format!("function \"{name}\" does not exist"));
+        let routine = schema.routine(name).ok_or_else(missing)?;
+        if routine.as_owner || !routine.settings.is_empty() {
+            return Ok(Lookup::InOwnScope(routine));
+        }
+        let procedure = self.scope.execution("", &[]).executor.procedure(&routine, &*schema)?;
+        let cache = match stale {
+            Some(stale) if Arc::ptr_eq(&stale.procedure, &procedure) => stale.cache,
+            _ => Box::new(ExpressionCache::new(Arc::clone(&self.cache.progress))),
+        };
+        Ok(Lookup::InSameScope(Callee { rules: procedure.rules_for(&*schema), procedure, generation, cache }))
+    }
+
+    fn call_in_same_scope<'s>(
         &'s self,
-        calls: &'s DirectCalls,
-        mut inputs: Inputs,
-        zone: TimeZone,
-    ) -> BoxFuture<'s, Result<Scalar>> {
+        callee: &'s mut Callee,
+        called: &'s CalledRoutine,
+        arguments: Vec<Scalar>,
+    ) -> BoxFuture<'s, Result<Value>> {
         Box::pin(async move {
-            for call in &calls.calls {
-                let result = self.make_call(call, &inputs, zone).await?;
-                inputs.values.push(unpadded(result, call.result_type()));
-                inputs.types.push(call.result_type());
-            }
-            self.operand(&calls.value, &inputs, zone).await
+            let scope = self.scope.enter_callee(&callee.procedure.routine)?;
+            // Only PostgreSQL's clients have a clock that stands still in a transaction.
+            let now_us = if self.has_session { self.now_us } else { postgres::session::now_us() };
+            let start = Start { rules: callee.rules, now_us, has_session: self.has_session };
+            let mut interpreter = Interpreter::with_cache(&scope, &callee.procedure, start, &mut callee.cache);
+            interpreter.run_for_expression(arguments, called.result).await
         })
     }
 
-    async fn make_call(&self, call: &Call, inputs: &Inputs, zone: TimeZone) -> Result<Value> {
-        if let Some(guard) = &call.guard
-            && self.operand(guard, inputs, zone).await?.value != Value::Boolean(true)
-        {
-            return Ok(Value::Null);
-        }
-        let mut arguments = Vec::with_capacity(call.arguments.len());
-        for argument in &call.arguments {
-            arguments.push(self.operand(argument, inputs, zone).await?.value);
-        }
-        let execution = self.execution();
-        let mut rows =
-            on_deep_stack(execution.call_by_name(&call.callee.function, arguments, &call.callee.columns)).await?;
-        Ok(rows.pop().and_then(|mut row| row.pop()).unwrap_or(Value::Text(String::new())))
-    }
-
-    async fn operand(&self, operand: &Operand, inputs: &Inputs, zone: TimeZone) -> Result<Scalar> {
-        match operand {
-            Operand::Input(at) => Ok(Scalar::new(inputs.values[*at].clone(), inputs.types[*at])),
-            Operand::Computed(formula) => self.compute(formula, inputs, zone).await,
-        }
-    }
-
-    /// Runs `PERFORM f(x)`. Returns false, without running it, for a statement that needs a query.
-    pub(super) async fn perform_directly(&self, sql: &Fragment<Statement>) -> Result<bool> {
-        if only_expression(&sql.tree).is_none() {
-            return Ok(false);
-        }
-        let (bound, inputs, zone) = self.bind_statement(sql)?;
-        let formula = bound.performed.get_or_init(|| only_expression(&bound.tree).cloned().map(Formula::new));
-        let Some(formula) = formula else { return Ok(false) };
-        let program = self.program(formula, &inputs, zone);
-        let Some(calls) = self.admitted_calls(formula, &program) else { return Ok(false) };
-        self.make_calls(calls, inputs, zone).await.map(|_| true)
+    fn call_in_own_scope<'s>(
+        &'s self,
+        routine: &'s Arc<Routine>,
+        called: &'s CalledRoutine,
+        arguments: Vec<Scalar>,
+    ) -> BoxFuture<'s, Result<Value>> {
+        Box::pin(async move {
+            let caller = self.execution();
+            let scope = caller.enter_routine(routine, RoutineEntry::Function).await?;
+            let procedure = caller.executor.procedure(routine, &*scope.cluster().schema())?;
+            let mut cache = ExpressionCache::default();
+            let mut interpreter = Interpreter::new(&caller, &scope, &procedure, &mut cache);
+            interpreter.run_for_expression(arguments, called.result).await
+        })
     }
 }

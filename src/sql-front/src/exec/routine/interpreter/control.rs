@@ -4,8 +4,9 @@ use super::{Flow, Interpreter};
 use crate::body::datum::{Datum, Scalar};
 use crate::body::{Action, Block, Expression, Jump, Step, Target};
 use crate::exec::routine::scope::TransactionEnd;
-use crate::expand::variables::{Computation, Expected};
+use crate::expand::variables::Expected;
 use crate::routine::compiled::StoredType;
+use crate::routine::typed_tree::FUNCTION_WORK;
 use futures::future::BoxFuture;
 use model::{Code, Error, Result, Value, sqlstate};
 
@@ -48,7 +49,7 @@ impl Interpreter<'_> {
             };
             (self.line, steps) = (step.line, rest);
             if let Action::If { branches, otherwise } = &step.action
-                && let Some(chosen) = self.cached_choice(branches, otherwise.as_deref())
+                && let Some(chosen) = self.cached_choice(branches, otherwise.as_deref())?
             {
                 if !chosen.is_empty() {
                     after_branches.extend(Some(rest).filter(|rest| !rest.is_empty()));
@@ -68,7 +69,7 @@ impl Interpreter<'_> {
 
     /// The parser limits the depth of this recursion.
     fn general_step<'s>(&'s mut self, action: &'s Action) -> BoxFuture<'s, Result<Flow>> {
-        self.loops.note_general_work();
+        self.cache.progress.add_work(FUNCTION_WORK);
         Box::pin(self.step(action))
     }
 
@@ -140,14 +141,10 @@ impl Interpreter<'_> {
 
     async fn assign_value_of(&mut self, target: &Target, value: &Expression) -> Result<()> {
         let expected = if self.is_whole_record(target) { Expected::Record } else { Expected::Any };
-        let (bound, zone) = self.bind(value, expected)?;
-        if let Computation::Scalar(formula) = &bound.tree
-            && formula.extended_input().is_some()
-            && Box::pin(self.try_append(target, formula, &bound.reads.inputs, zone)).await?
-        {
+        if expected == Expected::Any && self.may_append(target) && Box::pin(self.try_append(target, value)).await? {
             return Ok(());
         }
-        let value = self.evaluate_bound(&bound, zone).await?;
+        let value = self.evaluate(value, expected).await?;
         self.assign(target, value)
     }
 

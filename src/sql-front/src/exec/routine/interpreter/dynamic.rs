@@ -12,7 +12,7 @@ use crate::expand::variables::{Environment, Expected};
 use crate::parse::body::parse_dynamic;
 use crate::routine::compiled::bind_statement;
 use crate::routine::formula::Inputs;
-use crate::routine::values::output_text;
+use crate::routine::values::{narrowed, output_text};
 use crate::statement::Statement;
 use model::{Code, Error, Result, Value, sqlstate};
 use sql_cluster::result::StatementResult;
@@ -29,7 +29,10 @@ impl Interpreter<'_> {
         })?;
         let (mut arguments, mut bytes) = (Vec::with_capacity(using.len()), 0);
         for argument in using {
-            let argument = self.evaluate(argument, Expected::Any).await?;
+            let argument = match self.evaluate(argument, Expected::Any).await? {
+                Datum::Scalar(scalar) => Datum::Scalar(narrowed(scalar)?),
+                record => record,
+            };
             bytes += datum_bytes(&argument);
             check_value_size(bytes)?;
             arguments.push(argument);

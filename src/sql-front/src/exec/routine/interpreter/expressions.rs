@@ -1,20 +1,24 @@
-//! Evaluates expressions: on this thread if they compile to programs, otherwise as queries.
+//! Evaluates expressions: as typed trees, or else as programs, or else as queries.
 
 use super::Interpreter;
 use super::memory::{check_retried_size, check_value_size, row_bytes};
+use super::trees::{Evaluated, Parameters};
 use crate::body::Expression;
 use crate::body::datum::{Datum, Record, Scalar, plain_type};
 use crate::body::raise::display_text;
 use crate::exec::routine::nested_statements::Nested;
-use crate::expand::variables::{Computation, Environment, Expected, TransitionTables};
+use crate::exec::routine::scope::is_catchable;
+use crate::expand::variables::{Computation, Environment, Expected, Input, TransitionTables};
 use crate::routine::compiled::Bound;
 use crate::routine::formula::{Formula, Inputs, Program};
+use crate::routine::typed_tree::TypedTree;
 use crate::routine::values::{convert_record, first_row, record_of, record_text};
 use crate::statement::Statement;
 use light::value::heap_bytes;
 use model::jsonb::TOO_MANY_PARTS;
 use model::program::EvalContext;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate, text};
+use postgres::values::Style;
 use sql_cluster::Cluster;
 use sql_cluster::result::StatementResult;
 use std::sync::Arc;
@@ -39,12 +43,16 @@ impl EvalContext for Operands<'_> {
     }
 
     fn new_uuid(&self) -> Result<[u8; 16]> {
-        let mut uuid = self.cluster.random()?;
-        // Set the version (4, random) and variant bits of the UUID, as RFC 9562 defines them.
-        uuid[6] = (uuid[6] & 0x0f) | 0x40;
-        uuid[8] = (uuid[8] & 0x3f) | 0x80;
-        Ok(uuid)
+        new_uuid(self.cluster)
     }
+}
+
+pub(super) fn new_uuid(cluster: &dyn Cluster) -> Result<[u8; 16]> {
+    let mut uuid = cluster.random()?;
+    // Set the version (4, random) and variant bits of the UUID, as RFC 9562 defines them.
+    uuid[6] = (uuid[6] & 0x0f) | 0x40;
+    uuid[8] = (uuid[8] & 0x3f) | 0x80;
+    Ok(uuid)
 }
 
 /// Whether a condition holds. As in PL/pgSQL, a non-boolean value is formatted and parsed as a boolean.
@@ -77,23 +85,30 @@ impl Interpreter<'_> {
     }
 
     pub(super) async fn evaluate(&self, expression: &Expression, expected: Expected) -> Result<Datum> {
-        let (bound, zone) = self.bind(expression, expected)?;
-        self.evaluate_bound(&bound, zone).await
+        if let Some((bound, tree)) = self.cached_tree(expression)
+            && let Evaluated::Value(value) =
+                self.tree_value(tree, Parameters::new(&bound.reads.inputs), self.style()).await?
+        {
+            return Ok(Datum::Scalar(value));
+        }
+        Box::pin(self.bind_and_evaluate(expression, expected)).await
     }
 
-    pub(super) async fn evaluate_bound(&self, bound: &BoundExpression, zone: TimeZone) -> Result<Datum> {
-        let inputs = Inputs::read(&bound.reads.inputs, &self.variables, zone)?;
+    async fn bind_and_evaluate(&self, expression: &Expression, expected: Expected) -> Result<Datum> {
+        self.cache.progress.add_unknown_work();
+        let (bound, zone) = self.bind(expression, expected)?;
+        let parameters = Parameters::new(&bound.reads.inputs);
         Ok(match &bound.tree {
             Computation::Variable(variable) => self.variables[*variable].clone(),
-            Computation::Scalar(formula) => Datum::Scalar(self.compute(formula, &inputs, zone).await?),
-            Computation::Choice(formula) => match self.compute(formula, &inputs, zone).await?.value {
+            Computation::Scalar(formula) => Datum::Scalar(self.compute(formula, parameters).await?),
+            Computation::Choice(formula) => match self.compute(formula, parameters).await?.value {
                 Value::Integer(variable) => self.variables[variable as usize].clone(),
                 _ => Datum::Record(Record::default()),
             },
             Computation::Row { items, ty } => {
                 let (mut values, mut bytes) = (Vec::with_capacity(items.len()), 0);
                 for item in items {
-                    let item = self.compute(item, &inputs, zone).await?;
+                    let item = self.compute(item, parameters).await?;
                     bytes += heap_bytes(&item.value);
                     check_value_size(bytes)?;
                     values.push(item);
@@ -108,12 +123,67 @@ impl Interpreter<'_> {
                     None => row,
                 })
             }
-            Computation::Call(query) => Datum::Record(Box::pin(self.only_row(query, bound.id, inputs)).await?),
+            Computation::Call(query) => {
+                let inputs = self.read_inputs(parameters, zone)?;
+                Datum::Record(Box::pin(self.only_row(query, bound.id, inputs)).await?)
+            }
         })
     }
 
-    pub(super) async fn compute(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Result<Scalar> {
-        let program = self.program(formula, inputs, zone);
+    pub(super) fn tree_of(&self, formula: &Formula, inputs: &[Input], style: &Style) -> Option<Arc<TypedTree>> {
+        let is_postgres =
+            [self.rules.recorded, self.routine.rules].iter().all(|it| it.is_some_and(|it| it.is_postgres));
+        self.uses_binder().then(|| self.with_environment(|it| formula.tree(inputs, *style, is_postgres, it)))?
+    }
+
+    /// Errors: `AccessDenied` unless the caller may execute all functions of the tree.
+    pub(super) fn admit(&self, tree: &TypedTree) -> Result<()> {
+        if tree.needs.is_empty() { Ok(()) } else { self.scope.cluster().admit(&|_| Ok(tree.needs.clone())) }
+    }
+
+    /// Returns None if the formula has no tree.
+    pub(super) async fn compute_by_tree(
+        &self,
+        formula: &Formula,
+        parameters: Parameters<'_>,
+    ) -> Result<Option<Evaluated>> {
+        let style = self.style();
+        let Some(tree) = self.tree_of(formula, parameters.inputs, &style) else { return Ok(None) };
+        self.admit(&tree)?;
+        self.tree_value(&tree, parameters, style).await.map(Some)
+    }
+
+    pub(super) async fn compute(&self, formula: &Formula, parameters: Parameters<'_>) -> Result<Scalar> {
+        let rejection = match self.compute_by_tree(formula, parameters).await? {
+            Some(Evaluated::Value(value)) => return Ok(value),
+            Some(Evaluated::Rejected(error)) => Some(error),
+            None => None,
+        };
+        self.cache.progress.add_unknown_work();
+        // Of two errors about the arguments, the tree's has PostgreSQL's SQLSTATE, and the other the wording of queries.
+        self.compute_without_tree(formula, parameters).await.map_err(|error| match rejection {
+            Some(own) if own.sqlstate() != error.sqlstate() && is_catchable(&error) => own,
+            _ => error,
+        })
+    }
+
+    /// The type of a formula's value; None if that is not known in advance.
+    pub(super) fn result_type(&self, formula: &Formula, parameters: Parameters<'_>) -> Result<Option<ColumnType>> {
+        let style = self.style();
+        Ok(match self.tree_of(formula, parameters.inputs, &style) {
+            Some(tree) => Some(tree.ty),
+            None => self.program(formula, &self.read_inputs(parameters, style.time_zone)?, style.time_zone).ty,
+        })
+    }
+
+    fn read_inputs(&self, parameters: Parameters<'_>, zone: TimeZone) -> Result<Inputs> {
+        Inputs::read((0..).map_while(|position| parameters.get(position)), &self.variables, zone)
+    }
+
+    async fn compute_without_tree(&self, formula: &Formula, parameters: Parameters<'_>) -> Result<Scalar> {
+        let zone = self.zone();
+        let inputs = self.read_inputs(parameters, zone)?;
+        let program = self.program(formula, &inputs, zone);
         match self.run_program(&program, &inputs.values) {
             // A query has the same limit on a `jsonb` value.
             Some(Err(error)) if error.message == Error::from(TOO_MANY_PARTS).message => return Err(error),
@@ -128,16 +198,12 @@ impl Interpreter<'_> {
                 return again.and_then(Result::ok).ok_or(error);
             }
             Some(result) => return result,
-            None => {
-                if let Some(calls) = self.admitted_calls(formula, &program) {
-                    return self.make_calls(calls, inputs.clone(), zone).await;
-                }
-            }
+            None => {}
         }
         // It runs as a statement, so that its privileges are checked.
         let (query, id) = formula.cached_query();
         let id = Some(*id).filter(|_| !self.has_transition_tables());
-        Ok(Box::pin(self.only_row(query, id, inputs.clone())).await?.field(0))
+        Ok(Box::pin(self.only_row(query, id, inputs)).await?.field(0))
     }
 
     pub(super) fn program(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Arc<Program> {

@@ -41,7 +41,6 @@ fn collect_parts(value: Value, depth: usize, parts: &mut Vec<Value>) {
 
 impl Interpreter<'_> {
     pub(super) async fn run_loop(&mut self, looped: &Loop) -> Result<Flow> {
-        self.loops.enter_loop(self.compiled.body.fragment_count);
         let outcome = match &looped.kind {
             LoopKind::While(condition) => return self.while_loop(looped, condition.as_ref()).await,
             LoopKind::Integers(range) => self.integer_loop(looped, range).await?,
@@ -55,8 +54,8 @@ impl Interpreter<'_> {
 
     /// Runs the steps of a loop once. Returns None if the loop goes on, and otherwise what follows it.
     async fn iterate(&mut self, looped: &Loop) -> Result<Option<Flow>> {
-        if self.loops.is_check_due() {
-            self.execution().check_interrupts().await?;
+        if self.cache.progress.is_check_due() {
+            self.check_interrupts().await?;
         }
         Ok(match self.steps(&looped.steps).await? {
             Flow::Next => None,
@@ -69,12 +68,9 @@ impl Interpreter<'_> {
     async fn while_loop(&mut self, looped: &Loop, condition: Option<&Expression>) -> Result<Flow> {
         loop {
             if let Some(condition) = condition {
-                let goes_on = match self.cached_condition(condition) {
+                let goes_on = match self.cached_condition(condition)? {
                     Some(holds) => holds,
-                    None => {
-                        self.loops.note_general_work();
-                        self.condition(condition).await?
-                    }
+                    None => self.condition(condition).await?,
                 };
                 if !goes_on {
                     return Ok(Flow::Next);
@@ -100,7 +96,10 @@ impl Interpreter<'_> {
         // The bounds have 32 bits, so the counter cannot overflow.
         let (mut counter, sign) = (first, if range.is_reverse { -1 } else { 1 });
         while (last - counter) * sign >= 0 {
-            self.variables[range.variable] = Datum::Scalar(Scalar::new(Value::Integer(counter), ColumnType::Integer));
+            match &mut self.variables[range.variable] {
+                Datum::Scalar(Scalar { value: Value::Integer(number), .. }) => *number = counter,
+                unset => *unset = Datum::Scalar(Scalar::new(Value::Integer(counter), ColumnType::Integer)),
+            }
             if let Some(flow) = self.iterate(looped).await? {
                 return Ok(Outcome::left(flow));
             }

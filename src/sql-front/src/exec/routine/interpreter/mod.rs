@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `control`, `loops` | blocks, conditions and jumps; all loops |
 //! | `expressions`, `assignments`, `appends` | read and write variables |
-//! | `calls`, `loop_cache` | evaluate calls of functions, and the expressions of loops, without a query or a lookup |
+//! | `trees`, `calls`, `cache` | evaluate typed trees; call their functions; run steps without a lookup |
 //! | `statements`, `dynamic`, `cursors` | SQL statements and their rows; EXECUTE; cursors |
 //! | `writes`, `positioned` | compute the values of a write without a query; WHERE CURRENT OF |
 //! | `errors` | RAISE, handlers and diagnostics |
@@ -17,21 +17,23 @@
 
 mod appends;
 mod assignments;
+mod cache;
 mod calls;
 mod control;
 mod cursors;
 mod dynamic;
 mod errors;
 mod expressions;
-mod loop_cache;
 mod loops;
 mod memory;
 mod positioned;
 mod results;
 mod statements;
+mod trees;
 mod triggers;
 mod writes;
 
+pub(super) use cache::ExpressionCache;
 pub(super) use expressions::holds;
 
 use super::scope::RoutineScope;
@@ -42,12 +44,12 @@ use crate::expand::row_arguments::split_row;
 use crate::routine::Procedure;
 use crate::routine::compiled::{CompiledBody, StoredType};
 use crate::routine::formula::BodyKind;
-use crate::routine::values::record_of;
+use crate::routine::values::{needs_no_conversion, record_of};
 use crate::trigger_call::TriggerCall;
 use cursors::Cursors;
-use loop_cache::LoopCache;
 use memory::Memory;
 use model::routine::{Language, Routine};
+use model::rules::SqlRules;
 use model::{Error, Result, Value};
 use results::ResultRows;
 use sql_cluster::Schema;
@@ -76,7 +78,7 @@ pub(super) struct Interpreter<'a> {
     /// The errors whose handlers are running, innermost last.
     handled: Vec<Error>,
     memory: Memory,
-    loops: LoopCache,
+    cache: &'a mut ExpressionCache,
     /// The rows of the last statement.
     row_count: u64,
     /// The rows that all statements have changed.
@@ -84,14 +86,41 @@ pub(super) struct Interpreter<'a> {
     /// The line of the running step.
     line: u64,
     now_us: i64,
+    /// Whether the caller is a PostgreSQL client.
+    has_session: bool,
     /// The rules of its expressions, apart from the time zone.
     rules: Rules,
 }
 
+/// The caller's state at the beginning of a call.
+struct Start {
+    rules: Rules,
+    now_us: i64,
+    has_session: bool,
+}
+
 impl<'a> Interpreter<'a> {
     /// Prepares a call in which all parameters are NULL. `caller` is the statement that makes it.
-    pub fn new(caller: &Execution<'_>, scope: &'a RoutineScope<'a>, procedure: &'a Procedure) -> Self {
-        let (compiled, schema) = (&procedure.compiled, caller.cluster.schema());
+    pub fn new(
+        caller: &Execution<'_>,
+        scope: &'a RoutineScope<'a>,
+        procedure: &'a Procedure,
+        cache: &'a mut ExpressionCache,
+    ) -> Self {
+        let schema = caller.cluster.schema();
+        let has_session = schema.client_session().is_some();
+        let start = Start { rules: procedure.rules_for(&*schema), now_us: schema.now_us(), has_session };
+        Self::with_cache(scope, procedure, start, cache)
+    }
+
+    /// `cache` is new, or that of an earlier call of the same procedure.
+    fn with_cache(
+        scope: &'a RoutineScope<'a>,
+        procedure: &'a Procedure,
+        Start { rules, now_us, has_session }: Start,
+        cache: &'a mut ExpressionCache,
+    ) -> Self {
+        let compiled = &procedure.compiled;
         let mut variables: Vec<Datum> = compiled.types.iter().map(StoredType::null).collect();
         set_implicit_variables(&compiled.body, &mut variables, &scope.execution("", &[]));
         Self {
@@ -105,23 +134,37 @@ impl<'a> Interpreter<'a> {
             returned: None,
             handled: Vec::new(),
             memory: Memory::default(),
-            loops: LoopCache::default(),
+            cache,
             row_count: 0,
             changed: 0,
             line: 1,
-            now_us: schema.now_us(),
-            rules: procedure.rules_for(&*schema),
+            now_us,
+            has_session,
+            rules,
         }
     }
 
     /// Assigns the arguments, one for each input parameter.
     pub fn set_arguments(&mut self, arguments: Vec<Value>) -> Result<()> {
+        let typed = arguments.into_iter().zip(self.routine.inputs()).map(|(value, it)| Scalar::new(value, it.ty));
+        self.set_typed_arguments(typed)
+    }
+
+    fn set_typed_arguments(&mut self, arguments: impl Iterator<Item = Scalar>) -> Result<()> {
         let routine = self.routine;
         // A body in LANGUAGE sql has no variables for its output parameters.
         let parameters = routine.parameters.iter().filter(|it| it.mode.is_input() || routine.language != Language::Sql);
         let inputs = parameters.enumerate().filter(|(_, parameter)| parameter.mode.is_input());
         for ((variable, parameter), value) in inputs.zip(arguments) {
-            self.argument(variable, Scalar::new(value, parameter.ty))
+            if let (StoredType::Scalar(declared), Datum::Scalar(stored)) =
+                (&self.compiled.types[variable], &mut self.variables[variable])
+                && matches!(value.value, Value::Integer(_))
+                && needs_no_conversion(&value, declared)
+            {
+                stored.value = value.value;
+                continue;
+            }
+            self.argument(variable, value)
                 .and_then(|argument| self.assign(&Target::whole(variable), argument))
                 .map_err(|error| error.with_subject(format_args!("parameter \"{}\"", parameter.name)))?;
         }
@@ -152,13 +195,24 @@ impl<'a> Interpreter<'a> {
         self.compiled.kind == BodyKind::Basic
     }
 
+    /// Whether its expressions get typed trees. Those of older routines, and of basic ones, must keep their results.
+    fn uses_binder(&self) -> bool {
+        !self.is_basic() && self.rules.recorded.is_some_and(SqlRules::has_format_17)
+    }
+
+    async fn check_interrupts(&self) -> Result<()> {
+        self.cache.progress.begin_generation();
+        self.scope.execution("", &[]).check_interrupts().await
+    }
+
     /// The execution of a statement of the body that has no placeholders.
     fn execution(&self) -> Execution<'_> {
         self.execution_of(&self.routine.body, &[])
     }
 
     fn execution_of<'s>(&'s self, text: &'s str, params: &'s [Value]) -> Execution<'s> {
-        self.loops.invalidate();
+        self.cache.progress.begin_generation();
+        self.cache.progress.add_unknown_work();
         self.scope.execution(text, params)
     }
 
@@ -168,7 +222,7 @@ impl<'a> Interpreter<'a> {
 
     /// The session's time zone, which a statement of the body may change.
     fn zone(&self) -> TimeZone {
-        self.schema().time_zone()
+        self.style().time_zone
     }
 
     fn name_of(&self, variable: usize) -> &'a str {

@@ -4,17 +4,19 @@ use super::Interpreter;
 use super::assignments::record_of_datum;
 use super::memory::row_bytes;
 use crate::body::Expression;
-use crate::body::datum::{Datum, Record, Scalar, plain_type};
+use crate::body::datum::{Datum, Record, Scalar, plain_type, unconstrained_type};
 use crate::expand::variables::Expected;
 use crate::routine::column_count_error;
 use crate::routine::compiled::StoredType;
-use crate::routine::values::{as_column, convert, read_row, row_type_of_result};
+use crate::routine::operands::as_operand;
+use crate::routine::values::{as_column, read_row, row_type_of_result};
 use model::msgpack::{Reader, write_array_len};
 use model::routine::{Language, Returns, RoutineKind};
 use model::{Code, ColumnType, Error, Result, Value, sqlstate};
 use sql_cluster::result::{ResultColumns, RowSet, StatementResult};
 use sql_syntax::fold_case;
 use sqlparser::ast::Expr;
+use std::borrow::Cow;
 
 /// The result so far. A function's rows are values, and a procedure's are encoded for its client.
 #[derive(Default)]
@@ -24,6 +26,8 @@ pub(super) struct ResultRows {
     values: Vec<Vec<Value>>,
     encoded: Vec<u8>,
     count: usize,
+    /// Whether a typed tree takes the result, so that a NUMERIC keeps its scale.
+    is_operand: bool,
 }
 
 fn fields_of(record: &Record) -> Vec<Scalar> {
@@ -35,6 +39,19 @@ impl Interpreter<'_> {
     pub async fn run_function(&mut self, columns: &[(String, ColumnType)]) -> Result<Vec<Vec<Value>>> {
         self.run_with_result(columns).await?;
         Ok(std::mem::take(&mut self.result.values))
+    }
+
+    /// Runs a function for a typed tree, and returns an operand of the type `ty`. None means no result.
+    pub(super) async fn run_for_expression(&mut self, arguments: Vec<Scalar>, ty: Option<ColumnType>) -> Result<Value> {
+        self.set_typed_arguments(arguments.into_iter())?;
+        self.result = ResultRows { types: Vec::from_iter(ty), is_operand: true, ..ResultRows::default() };
+        self.run().await?;
+        let Some(ty) = ty else { return Ok(Value::Text(String::new())) };
+        if let Some(returned) = self.returned.take() {
+            return self.result_value(self.scalar_of(returned)?, ty);
+        }
+        self.complete_result()?;
+        Ok(self.result.values.pop().and_then(|mut row| row.pop()).unwrap_or(Value::Null))
     }
 
     /// Runs a procedure. Its result is the rows of RETURNS TABLE, the row of its output parameters, or else a count.
@@ -54,11 +71,16 @@ impl Interpreter<'_> {
     async fn run_with_result(&mut self, columns: &[(String, ColumnType)]) -> Result<()> {
         self.result.types = columns.iter().map(|(_, ty)| *ty).collect();
         self.run().await?;
+        self.complete_result()
+    }
+
+    /// Adds the only row of a routine that has ended, unless a statement has.
+    fn complete_result(&mut self) -> Result<()> {
         if self.routine.returns.is_set() || self.result.count > 0 {
             return Ok(());
         }
-        if columns.is_empty() || self.routine.language == Language::Sql {
-            return self.add_converted(vec![Value::Null; columns.len()]);
+        if self.result.types.is_empty() || self.routine.language == Language::Sql {
+            return self.add_converted(vec![Value::Null; self.result.types.len()]);
         }
         if !self.compiled.body.outputs.is_empty() {
             return self.add_outputs();
@@ -149,13 +171,20 @@ impl Interpreter<'_> {
 
     fn converted(&self, row: Vec<Scalar>) -> Result<Vec<Value>> {
         self.check_width(row.len())?;
-        let schema = self.schema();
-        let (zone, typed) = (schema.time_zone(), row.into_iter().zip(&self.result.types));
-        let converted = |(mut scalar, ty): (Scalar, &ColumnType)| {
-            schema.prepare_assignment(&mut scalar.value, *ty)?;
-            as_column(convert(scalar, &plain_type(*ty), zone)?, *ty)
-        };
-        typed.map(converted).collect()
+        row.into_iter().zip(&self.result.types).map(|(scalar, ty)| self.result_value(scalar, *ty)).collect()
+    }
+
+    fn result_value(&self, scalar: Scalar, ty: ColumnType) -> Result<Value> {
+        if !self.result.is_operand {
+            return as_column(self.assigned_value(scalar, &plain_type(ty))?, ty);
+        }
+        let Scalar { value, ty } = self.assigned_scalar(scalar, &unconstrained_type(ty))?;
+        as_operand(Cow::Owned(value), ty).map(Cow::into_owned)
+    }
+
+    /// Adds the value of a SELECT without FROM, as `add_result_rows` would.
+    pub(super) fn add_selected(&mut self, value: Scalar) -> Result<()> {
+        if self.result.types.is_empty() { Ok(()) } else { self.add_row(vec![value]) }
     }
 
     fn add_row(&mut self, row: Vec<Scalar>) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use super::Interpreter;
 use super::assignments::Change;
+use super::trees::{Evaluated, Parameters};
 use super::writes::with_computed_values;
 use crate::body::datum::Datum;
 use crate::body::{Destination, Fragment, Source, Target};
@@ -12,7 +13,7 @@ use crate::expand::overloads::resolve_procedure;
 use crate::expand::variables::Input;
 use crate::program::variable_of_placeholder;
 use crate::routine::compiled::Bound;
-use crate::routine::formula::Inputs;
+use crate::routine::formula::{Formula, Inputs};
 use crate::routine::typed::{cast_overloaded_arguments, convert_reals, with_variable_casts};
 use crate::routine::values::first_row;
 use crate::routine::{column_count_error, no_rows_error};
@@ -22,6 +23,7 @@ use model::routine::{Language, Returns};
 use model::{Code, ColumnType, Error, Result, TransactionModes, Value, sqlstate};
 use sql_cluster::result::{RowSet, StatementResult};
 use sql_syntax::Name;
+use sql_syntax::call::expression_of;
 use sqlparser::ast::Expr;
 use std::fmt::Write;
 use std::sync::Arc;
@@ -32,6 +34,10 @@ const ARRAY_ELEMENTS_MAX: usize = 1_000;
 
 fn is_query(statement: &Statement) -> bool {
     matches!(statement.main(), Statement::Query(_) | Statement::Explain { .. })
+}
+
+fn only_expression(statement: &Statement) -> Option<&Expr> {
+    if let Statement::Query(query) = statement { expression_of(query) } else { None }
 }
 
 fn spell_long_arrays(inputs: &mut Inputs) {
@@ -149,7 +155,7 @@ impl Interpreter<'_> {
     pub(super) async fn run_statement(&mut self, source: &Source, destination: &Destination) -> Result<()> {
         let (sql, mut outputs) = (if let Source::Sql(sql) = source { Some(sql) } else { None }, Vec::new());
         if let Some(sql) = sql {
-            if matches!(destination, Destination::Discard) && Box::pin(self.perform_directly(sql)).await? {
+            if only_expression(&sql.tree).is_some() && Box::pin(self.select_by_tree(sql, destination)).await? {
                 self.row_count = 1;
                 self.set_found(true);
                 return Ok(());
@@ -190,6 +196,31 @@ impl Interpreter<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Runs PERFORM, or a SELECT of one expression. Returns false, without running it, if that has no typed tree.
+    async fn select_by_tree(&mut self, sql: &Fragment<Statement>, destination: &Destination) -> Result<bool> {
+        let target = match destination {
+            Destination::Into { targets, .. } => match &targets[..] {
+                [target] if !self.is_whole_record(target) => Some(target),
+                _ => return Ok(false),
+            },
+            Destination::Discard | Destination::Result => None,
+            Destination::Nowhere => return Ok(false),
+        };
+        let bound = self.with_environment(|environment| self.compiled.statement(sql, environment))?;
+        let formula = bound.performed.get_or_init(|| only_expression(&bound.tree).cloned().map(Formula::new));
+        let Some(formula) = formula else { return Ok(false) };
+        let Some(Evaluated::Value(value)) = self.compute_by_tree(formula, Parameters::new(&bound.reads.inputs)).await?
+        else {
+            return Ok(false);
+        };
+        match (target, destination) {
+            (Some(target), _) => self.assign(target, Datum::Scalar(value))?,
+            (None, Destination::Result) => self.add_selected(value)?,
+            (None, _) => {}
+        }
+        Ok(true)
     }
 
     /// Counts the rows of a statement; None stands for one that was run by its text.

@@ -1,0 +1,130 @@
+//! Converts between the values of variables and those of typed trees.
+//!
+//! | type                        | in a variable               | in a tree               |
+//! |-----------------------------|-----------------------------|-------------------------|
+//! | CHAR(n), also in an array   | without its padding         | with it                 |
+//! | a plain NUMERIC in an array | ten digits after the point  | no zeros at the end     |
+//! | a UUID in an array          | text                        | bytes                   |
+//! | dates and timestamps        | in the years 1 to 9999      | any, and the infinities |
+
+use super::formula::{read_input, stored_value};
+use super::values::{as_column, settle};
+use crate::body::datum::{Datum, EXACT_NUMERIC, PLAIN_NUMERIC, Scalar, unconstrained_type};
+use crate::expand::variables::Input;
+use model::{Code, ColumnType, Error, Result, Value, sqlstate};
+use scalar::{Base, Type};
+use std::borrow::Cow;
+use zones::TimeZone;
+
+/// The type that the values of a variable, a parameter or a result have in a tree.
+pub(crate) fn operand_type(stored: ColumnType) -> Type {
+    Type::of_column(stored, None).without_modifier()
+}
+
+/// The type of an input in a tree. It is the same for all values of the variables.
+pub(crate) fn input_type(input: &Input, variables: &[Datum]) -> Result<Type> {
+    Ok(match input {
+        Input::Variable(_) | Input::Field { .. } => operand_type(stored_value(input, variables)?.1),
+        Input::Length { .. } => Type::INT4,
+        _ => operand_type(read_input(input, variables, TimeZone::UTC)?.ty),
+    })
+}
+
+/// The value of an input in a tree. That of a variable or a field is rarely copied.
+#[inline]
+pub(crate) fn input_value<'v>(input: &Input, variables: &'v [Datum], zone: TimeZone) -> Result<Cow<'v, Value>> {
+    if let Input::Variable(_) | Input::Field { .. } = input {
+        let (value, ty) = stored_value(input, variables)?;
+        return as_operand(Cow::Borrowed(value), ty);
+    }
+    let Scalar { value, ty } = read_input(input, variables, zone)?;
+    match input {
+        Input::Element { .. } => element_operand(value, ty).map(Cow::Owned),
+        _ => as_operand(Cow::Owned(value), ty),
+    }
+}
+
+#[inline]
+pub(crate) fn as_operand(value: Cow<'_, Value>, ty: ColumnType) -> Result<Cow<'_, Value>> {
+    match ty {
+        ColumnType::Char { .. } => as_column(value.into_owned(), ty).map(Cow::Owned),
+        ColumnType::Array(_) if matches!(ty.scalar(), ColumnType::Char { .. } | ColumnType::Uuid | PLAIN_NUMERIC) => {
+            element_operand(value.into_owned(), ty.scalar()).map(Cow::Owned)
+        }
+        _ => Ok(value),
+    }
+}
+
+/// Converts an element of this type, or all elements of an array.
+fn element_operand(value: Value, ty: ColumnType) -> Result<Value> {
+    match (value, ty) {
+        (Value::Array(items), _) => {
+            items.into_iter().map(|item| element_operand(item, ty)).collect::<Result<_>>().map(Value::Array)
+        }
+        (value, ColumnType::Char { .. } | ColumnType::Uuid) => value.coerce(ty),
+        (number, PLAIN_NUMERIC) => Ok(settle(number, &unconstrained_type(ty))),
+        (other, _) => Ok(other),
+    }
+}
+
+fn with_uuids_as_text(value: Value) -> Value {
+    match value {
+        Value::Array(items) => Value::Array(items.into_iter().map(with_uuids_as_text).collect()),
+        uuid @ Value::Uuid(_) => Value::Text(uuid.to_string()),
+        other => other,
+    }
+}
+
+/// The type of a variable that can hold the values of a tree; None if there is none. A CHAR has no length yet.
+pub(crate) fn stored_type(ty: &Type) -> Option<ColumnType> {
+    match ty {
+        Type::Enum(definition) => Some(ColumnType::Enum(*definition)),
+        Type::Array(element) => match stored_type(element)? {
+            ColumnType::Char { .. } => None,
+            EXACT_NUMERIC => Some(PLAIN_NUMERIC.array()),
+            other => Some(other.array()),
+        },
+        Type::Record(_) => None,
+        Type::Base(base, _) => match *base {
+            Base::NUMERIC => Some(EXACT_NUMERIC),
+            Base::BPCHAR => Some(ColumnType::Char { length: 0 }),
+            // The result of a function that returns nothing is an empty text.
+            Base::NAME | Base::VOID => Some(ColumnType::Text),
+            Base::INTERVAL => Some(ColumnType::Interval),
+            Base::INET => Some(ColumnType::Inet),
+            Base::BIT | Base::VARBIT => Some(ColumnType::Bit { length: None, is_varying: true }),
+            other => other.column_type(),
+        },
+    }
+}
+
+/// Converts a value of a tree, whose type has this `stored_type`.
+///
+/// Errors: `ValueOutOfRange` for a date that no variable can hold.
+#[inline]
+pub(crate) fn as_scalar(value: Value, ty: ColumnType) -> Result<Scalar> {
+    match (value, ty) {
+        (value @ (Value::Integer(_) | Value::Boolean(_)), _) => Ok(Scalar { value, ty }),
+        (array @ Value::Array(_), _) if ty.scalar() == ColumnType::Uuid => {
+            Ok(Scalar { value: with_uuids_as_text(array), ty })
+        }
+        (Value::Text(text), ColumnType::Char { .. }) if !text.is_empty() => {
+            let ty = ColumnType::Char { length: text.chars().count() as u32 };
+            Ok(Scalar { value: super::unpadded(Value::Text(text), ty), ty })
+        }
+        (value, ColumnType::Char { .. }) => Ok(Scalar { value, ty: ColumnType::Text }),
+        (value, _) if ty.scalar().is_temporal() && !is_in_calendar(&value) => {
+            let message = format!("a value of type {} is out of range", ty.scalar());
+            let error = Error::precise(Code::ValueOutOfRange, sqlstate::DATETIME_FIELD_OVERFLOW, message);
+            Err(error.with_hint("dates must be in the years 1 to 9999"))
+        }
+        (value, _) => Ok(Scalar { value, ty }),
+    }
+}
+
+fn is_in_calendar(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().all(is_in_calendar),
+        other => other.is_in_calendar_range(),
+    }
+}

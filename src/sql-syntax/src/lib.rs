@@ -15,6 +15,7 @@ pub mod jsonb;
 pub mod jsonpath;
 pub mod literal;
 pub mod locks;
+pub mod merge;
 pub mod nextval;
 pub mod operators;
 pub mod parameter;
@@ -33,6 +34,7 @@ pub mod types;
 pub mod variadic;
 pub mod walk;
 pub mod whole_rows;
+pub mod writes;
 
 use position::Position;
 use sqlparser::ast;
@@ -62,9 +64,17 @@ pub fn has_only_body(query: &ast::Query) -> bool {
     query.limit_clause.is_none() && is_bare_but_for_limit(query)
 }
 
+/// Whether a query has no clauses after its body.
+pub fn has_only_with(query: &ast::Query) -> bool {
+    query.limit_clause.is_none() && ends_with_at_most_limit(query)
+}
+
 fn is_bare_but_for_limit(query: &ast::Query) -> bool {
-    query.with.is_none()
-        && query.order_by.is_none()
+    query.with.is_none() && ends_with_at_most_limit(query)
+}
+
+fn ends_with_at_most_limit(query: &ast::Query) -> bool {
+    query.order_by.is_none()
         && query.fetch.is_none()
         && query.locks.is_empty()
         && query.for_clause.is_none()

@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod arrays;
+mod assignments;
 mod bits;
 mod bytes;
 mod comparisons;
@@ -22,6 +23,7 @@ pub fn builtins() -> &'static Table {
         let mut table = Table::default();
         aggregates::register(&mut table);
         arrays::register(&mut table);
+        assignments::register(&mut table);
         bits::register(&mut table);
         bytes::register(&mut table);
         comparisons::register(&mut table);

@@ -8,6 +8,7 @@ mod session;
 use model::Error;
 use model::budget::Budget;
 use serde_json::json;
+use session::parse;
 use std::time::{Duration, Instant};
 
 /// That of a query thread.

@@ -7,6 +7,7 @@ use sqlparser::tokenizer::Span;
 pub use scalar::errors::unsupported;
 
 pub const AMBIGUOUS_PARAMETER: &str = "42P08";
+pub const AMBIGUOUS_ALIAS: &str = "42P09";
 pub const INVALID_RECURSION: &str = "42P19";
 pub const WINDOWING_ERROR: &str = "42P20";
 

@@ -1,8 +1,11 @@
 //! Prints a bound query with a line for each node, for tests.
 
+use crate::TableDescription;
+use crate::privileges::TablePrivileges;
 use crate::relation::{
-    AggregateCall, BoundQuery, Computed, FrameBound, Query, Relation, SortKey, Source, Step, WindowCall,
+    AggregateCall, BoundQuery, Computed, FrameBound, Query, Relation, RowLock, SortKey, Source, Step, WindowCall,
 };
+use crate::writes::{Action, Assignments, NewValue, Write};
 use std::fmt::{self, Display, Formatter};
 
 fn list<T: Display>(items: impl IntoIterator<Item = T>) -> String {
@@ -87,7 +90,69 @@ impl Display for Step {
                 let ties = if *with_ties { " with ties" } else { "" };
                 write!(f, "Limit{}{}{ties}", clause("offset", offset), clause("count", count))
             }
+            Self::Lock(locks) => write!(f, "Lock {}", list(locks)),
+            Self::Write(write) => {
+                let Write { table, old_row, returned_row, action } = &**write;
+                let rows = clause("old", old_row) + &clause("returned", returned_row);
+                write!(f, "Write {}{rows}: {}", table.name, action_text(action, table))
+            }
         }
+    }
+}
+
+impl Display for RowLock {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{} [{}] {} {:?}", self.table.name, list(&self.columns), self.mode.name(), self.wait)
+    }
+}
+
+fn column_names<'p>(table: &TableDescription, positions: impl IntoIterator<Item = &'p usize>) -> String {
+    list(positions.into_iter().filter_map(|position| table.columns.get(*position)).map(|column| &column.name))
+}
+
+fn value_text(value: &NewValue) -> String {
+    value.as_ref().map_or_else(|| "default".into(), ToString::to_string)
+}
+
+fn update_text(assignments: &Assignments, table: &TableDescription) -> String {
+    let values =
+        assignments.values.iter().map(|(at, value)| format!("{} = {}", column_names(table, [at]), value_text(value)));
+    format!("update {}{}", list(values), clause("with", &assignments.records))
+}
+
+fn action_text(action: &Action, table: &TableDescription) -> String {
+    match action {
+        Action::Insert(new, conflict) => {
+            let rows = list(new.rows.iter().map(|row| format!("[{}]", list(row.iter().map(value_text)))));
+            let conflict = conflict.iter().map(|conflict| {
+                let action = conflict.update.as_ref().map_or("nothing".into(), |it| {
+                    update_text(&it.assignments, table)
+                        + &clause("where", &it.condition)
+                        + &clause("excluded", &it.excluded)
+                });
+                format!("; on conflict [{}] {action}", list(&conflict.arbiters))
+            });
+            format!("insert ({}) {rows}{}", column_names(table, &new.positions), list(conflict))
+        }
+        Action::Update(assignments) => update_text(assignments, table),
+        Action::Delete => "delete".into(),
+        Action::Merge { is_matched, clauses } => clauses.iter().fold(format!("merge by {is_matched}"), |text, it| {
+            let kind = if it.is_matched { "matched" } else { "not matched" };
+            let action = it.action.as_ref().map_or("nothing".into(), |action| action_text(action, table));
+            format!("{text}; {kind}{} {action}", clause("and", &it.condition))
+        }),
+    }
+}
+
+/// As in GRANT: `SELECT (a, b), UPDATE (b) ON t`.
+impl Display for TablePrivileges {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let kinds = [("SELECT", &self.select), ("INSERT", &self.insert), ("UPDATE", &self.update)];
+        let needed = kinds.into_iter().filter_map(|(name, columns)| match columns.as_ref()? {
+            any if any.is_empty() => Some(name.to_owned()),
+            columns => Some(format!("{name} ({})", column_names(&self.table, columns))),
+        });
+        write!(f, "{} ON {}", list(needed.chain(self.delete.then(|| "DELETE".into()))), self.table.name)
     }
 }
 

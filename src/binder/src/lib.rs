@@ -6,6 +6,7 @@
 //! | | |
 //! |---|---|
 //! | `queries` | binds FROM, SELECT, groups, windows, set operations and WITH |
+//! | `writes`, `privileges` | bind INSERT, UPDATE, DELETE and MERGE; list the privileges that a statement needs |
 //! | `expressions` | binds each form of an expression |
 //! | `overloads`, `coercion` | choose among overloads; find casts and common types |
 //! | `scope` | the names that each level of a query can see |
@@ -16,9 +17,11 @@ mod errors;
 mod explain;
 mod expressions;
 mod overloads;
+pub mod privileges;
 mod queries;
 pub mod relation;
 mod scope;
+pub mod writes;
 
 use model::{Result, sqlstate};
 use postgres::values::Style;
@@ -39,6 +42,10 @@ const NODES_MAX: usize = 1_000_000;
 pub trait Catalog {
     /// Finds a table by the parts of its name, which are already case-folded.
     fn table(&self, name: &[String]) -> Option<Arc<TableDescription>>;
+    /// Describes the generated columns and the keys of a table. None if it cannot be written to.
+    fn write_rules(&self, _table: &TableDescription) -> Option<writes::WriteRules> {
+        None
+    }
     /// Finds an enum by its stored name.
     fn user_type(&self, name: &str) -> Option<Type>;
 }
@@ -63,6 +70,9 @@ pub struct Binder<'a> {
     with_queries: Vec<Option<WithQuery>>,
     /// The WITH queries that can be named here, innermost last.
     with_names: Vec<queries::WithName>,
+    table_uses: Vec<privileges::TableUse>,
+    /// None where writes are refused.
+    detached: Option<&'a sql_syntax::writes::DetachedClauses>,
     level: Level<'a>,
     /// The enclosing levels, outermost first.
     outer_levels: Vec<Level<'a>>,
@@ -83,6 +93,8 @@ impl<'a> Binder<'a> {
             subqueries: Vec::new(),
             with_queries: Vec::new(),
             with_names: Vec::new(),
+            table_uses: Vec::new(),
+            detached: None,
             level: Level::default(),
             outer_levels: Vec::new(),
             references: Vec::new(),
@@ -93,14 +105,15 @@ impl<'a> Binder<'a> {
 
     /// Errors: those of names, types and clauses, with PostgreSQL's SQLSTATE; `Unsupported`; `LimitExceeded`.
     pub fn bind_query(mut self, query: &'a ast::Query) -> Result<BoundQuery> {
-        let query = self.typed_query(query)?;
+        let query = self.query_or_write(query)?;
         if let Some(position) = self.parameters.iter().position(Type::is_unknown) {
             let message = format!("could not determine data type of parameter ${}", position + 1);
             return Err(errors::invalid(sqlstate::INDETERMINATE_DATATYPE, message).with_hint("add a cast"));
         }
+        let privileges = self.privileges();
         let Self { parameters, columns, subqueries, with_queries, .. } = self;
         let with_queries = with_queries.into_iter().flatten().collect();
-        Ok(BoundQuery { query, subqueries, with_queries, columns, parameters })
+        Ok(BoundQuery { query, subqueries, with_queries, columns, parameters, privileges })
     }
 
     /// Binds an expression over one row, such as a CHECK. The `ColumnId` of each column is its position. The result is

@@ -9,6 +9,10 @@
 //! ```
 
 use crate::TableDescription;
+use crate::privileges::TablePrivileges;
+use crate::queries::Lockable;
+use crate::writes::Write;
+use model::{LockMode, LockWait};
 use scalar::{ColumnId, Entry, Expr, Type};
 use sqlparser::ast::WindowFrameUnits;
 use std::sync::Arc;
@@ -22,6 +26,7 @@ pub struct BoundQuery {
     /// By `ColumnId`.
     pub columns: Vec<Column>,
     pub parameters: Vec<Type>,
+    pub privileges: Vec<TablePrivileges>,
 }
 
 #[derive(Debug)]
@@ -35,6 +40,7 @@ pub struct Column {
 pub struct Query {
     pub relation: Relation,
     pub outputs: Vec<Output>,
+    pub(crate) lockable: Lockable,
 }
 
 #[derive(Debug)]
@@ -145,12 +151,25 @@ pub enum Step {
         order: Vec<SortKey>,
     },
     Sort(Vec<SortKey>),
-    /// The counts are of the type `bigint`. `with_ties` refers to the keys of the `Sort` below.
+    /// The counts are of the type `bigint`. `with_ties` refers to the keys of the next `Sort` below.
     Limit {
         offset: Option<Expr>,
         count: Option<Expr>,
         with_ties: bool,
     },
+    /// Locks the stored rows from which each row comes. Their scans may be in subqueries in FROM.
+    Lock(Vec<RowLock>),
+    /// Only at the top of the statement or of one of its WITH queries, which then runs even if nothing reads it.
+    Write(Box<Write>),
+}
+
+#[derive(Debug)]
+pub struct RowLock {
+    pub table: Arc<TableDescription>,
+    /// Those of the table's scan. They tell it from other scans of that table.
+    pub columns: Vec<ColumnId>,
+    pub mode: LockMode,
+    pub wait: LockWait,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -214,11 +233,25 @@ pub enum FrameBound {
     Following(Expr),
 }
 
+impl BoundQuery {
+    /// Whether the statement or one of its WITH queries is a write.
+    pub fn has_write(&self) -> bool {
+        self.query.is_write() || self.with_queries.iter().any(|with| with.query.is_write())
+    }
+}
+
+impl Query {
+    pub fn is_write(&self) -> bool {
+        matches!(self.relation, Relation::Step(_, Step::Write(_)))
+    }
+}
+
 impl Relation {
     pub(crate) fn then(self, step: Step) -> Self {
         match &step {
             Step::Compute(values) | Step::Expand { calls: values, .. } if values.is_empty() => self,
             Step::Window(calls) if calls.is_empty() => self,
+            Step::Lock(locks) if locks.is_empty() => self,
             Step::Sort(keys) if keys.is_empty() => self,
             Step::Limit { offset: None, count: None, .. } => self,
             _ => Self::Step(Box::new(self), step),

@@ -1,7 +1,8 @@
 //! The names that an expression can see. Each SELECT is a *level*, and a name means the innermost one that has it.
 
 use crate::Binder;
-use crate::errors::{at, invalid, unsupported};
+use crate::errors::{AMBIGUOUS_ALIAS, at, invalid, malformed, unsupported};
+use crate::queries::Lockable;
 use crate::relation::{AggregateCall, Computed, Output, WindowCall};
 use model::error::closest_name;
 use model::{Code, Error, Result, Value, sqlstate};
@@ -70,6 +71,7 @@ impl Clause {
 pub struct Level<'a> {
     pub items: Vec<FromItem>,
     pub keyed_tables: Vec<KeyedColumns>,
+    pub lockable: Lockable,
     pub clause: Clause,
     pub named_windows: &'a [ast::NamedWindowDefinition],
     /// The calls that have been taken out of expressions, which read their results as columns.
@@ -87,6 +89,11 @@ pub struct Reference {
 
 pub fn folded(name: &Ident) -> String {
     sql_syntax::fold_case(name).text
+}
+
+/// The parser takes DEFAULT for a name.
+pub fn is_default_keyword(name: &Ident) -> bool {
+    name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default")
 }
 
 pub fn idents(name: &ast::ObjectName) -> Result<Vec<&Ident>> {
@@ -186,6 +193,8 @@ impl<'a> Binder<'a> {
             (Some((level, id)), _) => Ok(self.refer_to(level, id?)),
             (None, Ok((level, item))) if item.is_scalar => Ok(self.refer_to(level, item.columns[0].id)),
             (None, Ok(_)) => self.row_of(ident),
+            (None, Err(error)) if error.sqlstate() == AMBIGUOUS_ALIAS => Err(error),
+            (None, Err(_)) if is_default_keyword(ident) => Err(malformed("DEFAULT is not allowed in this place")),
             (None, Err(_)) => Err(no_such_column(&name, exposed_columns(&self.level.items).map(|it| it.name.as_str()))),
         }
     }
@@ -200,9 +209,17 @@ impl<'a> Binder<'a> {
     fn item(&self, table: &Ident) -> Result<(usize, &FromItem)> {
         let name = folded(table);
         let is_named = |item: &&FromItem| item.name.as_ref() == Some(&name);
-        self.levels().find_map(|(number, level)| Some((number, level.items.iter().find(is_named)?))).ok_or_else(|| {
-            at(table.span)(Error::new(Code::NoSuchTable, format!("missing FROM-clause entry for table \"{name}\"")))
-        })
+        let found = self.levels().find_map(|(number, level)| {
+            let mut named = level.items.iter().filter(is_named);
+            Some((number, named.next()?, named.next()))
+        });
+        match found {
+            Some((number, item, None)) => Ok((number, item)),
+            // The target of ON CONFLICT may itself be called `excluded`.
+            Some(_) => Err(invalid(AMBIGUOUS_ALIAS, format!("table reference \"{name}\" is ambiguous"))),
+            None => Err(Error::new(Code::NoSuchTable, format!("missing FROM-clause entry for table \"{name}\""))),
+        }
+        .map_err(at(table.span))
     }
 
     /// Expands `table.*`.

@@ -1,8 +1,18 @@
 //! The binder gives the answers that PostgreSQL gave to the lines of `tests/expressions`.
 //!
-//! A line is a select list, `DESCRIBE query`, SET or CREATE TABLE. `python -m binding record FILE` appends the answers.
+//! `python -m binding record FILE` appends the answers.
+//!
+//! | line | answer |
+//! |---|---|
+//! | a select list | its types and values |
+//! | `DESCRIBE query` | the types of its parameters, and the names and types of its columns |
+//! | `PREPARE statement` | the same, and the privileges that it needs; also the errors that PostgreSQL's planner finds |
+//! | `RUN write` | the types and values of its RETURNING |
+//! | SET, DISCARD ALL; CREATE of a table, a unique index or an enum | none |
 
 mod session;
+
+use session::parse;
 
 #[test]
 fn answers_are_those_of_postgresql() {

@@ -2,6 +2,7 @@
 
 table: the signatures and their flags. singles: each signature with edge values. nested: random expressions.
 file: the lines of a file. record: the same, and writes PostgreSQL's answers into it. fuzz: mutated lines.
+writes: the writes and locking queries of test/sql, or of one file.
 """
 
 import argparse
@@ -10,7 +11,7 @@ import pathlib
 import re
 import sys
 
-from binding import entries, fuzz
+from binding import entries, fuzz, writes
 from binding.comparison import Comparison
 from binding.servers import PROGRAM, Binder, add_server_option, reference_server
 
@@ -18,7 +19,7 @@ from binding.servers import PROGRAM, Binder, add_server_option, reference_server
 def parse_options():
     parser = argparse.ArgumentParser(prog="python -m binding", description=__doc__)
     add = parser.add_argument
-    add("mode", choices=["table", "singles", "nested", "file", "record", "fuzz"])
+    add("mode", choices=["table", "singles", "nested", "file", "record", "fuzz", "writes"])
     add("path", nargs="?", type=pathlib.Path)
     add("--match", default="", metavar="REGEX", help="the signatures of `table` and `singles`")
     add("--rows", type=int, default=100, help="the calls of each signature in `singles`")
@@ -44,6 +45,9 @@ def run(comparison, options):
         comparison.singles(options.seed, options.match, options.rows)
     elif options.mode == "nested":
         comparison.nested(options.seed, options.cases)
+    elif options.mode == "writes":
+        for path in [options.path] if options.path else sorted(writes.FILES.glob("*.slt")):
+            writes.compare_file(comparison, path)
     else:
         answered = comparison.file(options.path)
         if options.mode == "record":

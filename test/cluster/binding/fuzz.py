@@ -22,7 +22,7 @@ def _kind(token):
 
 def _mutated(rng, tokens, lines):
     tokens = list(tokens)
-    places = [at for at, token in enumerate(tokens) if token not in ("(", ")", ",", "::", "DESCRIBE")]
+    places = [at for at, token in enumerate(tokens) if token not in ("(", ")", ",", "::", "DESCRIBE", "PREPARE", "RUN")]
     for at in rng.choices(places, k=rng.randint(1, 2)):
         kind, cut = _kind(tokens[at]), rng.randrange(len(tokens[at])) or 1
         choices = [[it for it in rng.choice(lines) if _kind(it) == kind] or OTHERS, OTHERS]

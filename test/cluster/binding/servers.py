@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 import psycopg
 
+from binding import privileges
 from expressions.session import Session, StatementError
 from harness import postgres
 from harness.instance import ROOT
@@ -56,6 +57,10 @@ class Reference(Session):
             if word in ("SET", "CREATE"):
                 self.run(line)
                 return Answer("")
+            if word == "PREPARE":
+                return Answer("; ".join([f"({self._description(rest)})", *privileges.needed(self, rest)]))
+            if word == "RUN":
+                return Answer(self._values(rest))
             return Answer(self._description(rest) if word == "DESCRIBE" else self._values(f"SELECT {line}"))
         except StatementError as error:
             return Answer(f"error {error.outcome.sqlstate}", error.outcome.message)

@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from binding import entries, queries
+from binding import entries, queries, writes
 from binding.comparison import ACCEPTED, INTERNAL, OTHER_VALUE, SAME, Comparison
 from binding.fuzz import RECORDED
 from binding.servers import Binder, Reference
@@ -21,6 +21,8 @@ KNOWN_ENTRIES = {
 }
 # In the first, UNION may return 2 or 2.00. In the others, the usual front end stores another type or padding.
 OTHER_RESULTS = {"e071", "array_columns", "precedence", "row_assignments"}
+# It locks a table of one column. PostgreSQL does not show whether that needs UPDATE on this column or on any.
+OTHER_PRIVILEGES = {"names"}
 
 
 @pytest.fixture
@@ -66,6 +68,13 @@ def test_each_signature_with_edge_values(expressions):
 def test_nested_expressions(expressions):
     expressions.nested(seed=1, count=2000)
     check(expressions, 0.99)
+
+
+def test_writes_of_the_sql_files(expressions):
+    for path in sorted(writes.FILES.glob("*.slt")):
+        if path.stem not in OTHER_PRIVILEGES:
+            writes.compare_file(expressions, path)
+    check(expressions, 0.9)
 
 
 def test_tpch(planned):

@@ -170,7 +170,7 @@ impl<'a> Binder<'a> {
         }
     }
 
-    fn jsonb_subscript(&mut self, subscript: &'a Subscript) -> Result<Expr> {
+    pub(crate) fn jsonb_subscript(&mut self, subscript: &'a Subscript) -> Result<Expr> {
         let Subscript::Index { index } = subscript else { return Err(mismatch("jsonb has no slices")) };
         let index = self.expr(index)?;
         let ty = [Type::TEXT, Type::INT4].into_iter().find(|ty| is_implicit(&index.ty, ty));

@@ -3,7 +3,7 @@
 use super::comparisons::Operand;
 use crate::Binder;
 use crate::errors::{malformed, unsupported};
-use crate::relation::{Subquery, SubqueryKind};
+use crate::relation::{Output, Subquery, SubqueryKind};
 use crate::scope::Clause;
 use model::Result;
 use scalar::{Expr, Operation, Type};
@@ -19,6 +19,18 @@ impl<'a> Binder<'a> {
             (_, [only]) => only.ty.clone(),
             _ => return Err(malformed("subquery must return only one column")),
         };
+        Ok(Expr { ty, ..node })
+    }
+
+    /// Binds a subquery of any number of columns as a scalar one that returns its row as a record.
+    pub(crate) fn record_subquery(&mut self, query: &'a ast::Query) -> Result<Expr> {
+        let (node, _) = self.add_subquery(query, SubqueryKind::Scalar)?;
+        let position = self.subqueries.len() - 1;
+        let outputs = std::mem::take(&mut self.subqueries[position].query.outputs);
+        let value = self.record(outputs)?;
+        let (ty, column) = (value.ty.clone(), self.new_column(value.ty.clone()));
+        let subquery = &mut self.subqueries[position];
+        (subquery.query.outputs, subquery.columns) = (vec![Output { name: "row".into(), value }], vec![column]);
         Ok(Expr { ty, ..node })
     }
 

@@ -1,11 +1,14 @@
 //! The items of FROM and their aliases. While one is bound, the level has the items that LATERAL lets it see.
 
-use crate::Binder;
+use super::locking::{ItemKind, LockItem};
 use crate::errors::{at, invalid, malformed, refuse_present, unsupported};
+use crate::privileges::add_columns;
 use crate::relation::{JoinKind, Relation, Source};
 use crate::scope::{Clause, FromItem, KeyedColumns, exposed_columns, folded, idents};
+use crate::{Binder, TableDescription};
 use model::{Code, Error, Result, sqlstate};
 use sqlparser::ast::{self, Spanned, TableFactor};
+use std::sync::Arc;
 
 /// Gives the first of `names` those of an alias.
 pub fn rename_columns<'n>(names: impl ExactSizeIterator<Item = &'n mut String>, alias: &ast::TableAlias) -> Result<()> {
@@ -35,7 +38,7 @@ pub fn check_distinct_names(items: &[FromItem], count: usize) -> Result<()> {
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn from(&mut self, list: &'a [ast::TableWithJoins]) -> Result<Relation> {
+    pub(crate) fn from(&mut self, list: &'a [ast::TableWithJoins]) -> Result<Relation> {
         self.level.clause = Clause::Plain("FROM");
         let Some((last, earlier)) = list.split_last() else { return Ok(Relation::OneRow) };
         if earlier.is_empty() {
@@ -50,6 +53,7 @@ impl<'a> Binder<'a> {
 
     /// Binds an item, and adds its names to the level.
     pub(super) fn table_factor(&mut self, factor: &'a TableFactor) -> Result<Relation> {
+        let mut kind = ItemKind::Other("a function");
         let ((relation, mut item), alias) = match factor {
             TableFactor::Table {
                 name,
@@ -67,7 +71,10 @@ impl<'a> Binder<'a> {
                     (self.table_function(name, args, *with_ordinality, alias.as_ref())?, alias)
                 }
                 None if !with_ordinality => {
-                    (check_no_types(alias.as_ref()).and_then(|()| self.named_table(name))?, alias)
+                    check_no_types(alias.as_ref())?;
+                    let rows;
+                    (rows, kind) = self.named_table(name)?;
+                    (rows, alias)
                 }
                 _ => return Err(unsupported("this clause after a table")),
             },
@@ -79,10 +86,11 @@ impl<'a> Binder<'a> {
             }
             TableFactor::Derived { lateral, subquery, alias, sample: None } => {
                 check_no_types(alias.as_ref())?;
-                let query = match lateral {
+                let mut query = match lateral {
                     true => self.typed_query(subquery)?,
                     false => self.seeing(&mut Vec::new(), |binder| binder.typed_query(subquery))?,
                 };
+                kind = ItemKind::Subquery(std::mem::take(&mut query.lockable));
                 let fields = query.fields();
                 (self.source(Source::Derived(Box::new(query)), fields, None)?, alias)
             }
@@ -93,6 +101,7 @@ impl<'a> Binder<'a> {
                 if alias.is_none() {
                     return Ok(relation);
                 }
+                kind = ItemKind::Other("a join");
                 // The alias hides the names of the joined tables.
                 let columns = exposed_columns(&self.level.items.split_off(count)).cloned().collect();
                 ((relation, FromItem::new(None, columns)), alias)
@@ -103,26 +112,34 @@ impl<'a> Binder<'a> {
             item.name = Some(folded(&alias.name));
             rename_columns(item.columns.iter_mut().map(|column| &mut column.name), alias)?;
         }
+        self.level.lockable.items.push(LockItem { name: item.name.clone(), kind, is_nullable: false });
         self.level.items.push(item);
         Ok(relation)
     }
 
-    fn named_table(&mut self, name: &ast::ObjectName) -> Result<(Relation, FromItem)> {
+    pub(crate) fn stored_table(&self, name: &ast::ObjectName) -> Result<Arc<TableDescription>> {
+        let parts: Vec<String> = idents(name)?.into_iter().map(folded).collect();
+        self.catalog.table(&parts).ok_or_else(|| {
+            at(name.span())(Error::new(Code::NoSuchTable, format!("relation \"{}\" does not exist", parts.join("."))))
+        })
+    }
+
+    fn named_table(&mut self, name: &ast::ObjectName) -> Result<((Relation, FromItem), ItemKind)> {
         let mut parts: Vec<String> = idents(name)?.into_iter().map(folded).collect();
         if let [only] = &parts[..]
             && let Some((source, fields)) = self.with_query_named(only).map_err(|error| at(name.span())(error))?
         {
-            return self.source(source, fields, parts.pop());
+            return Ok((self.source(source, fields, parts.pop())?, ItemKind::Other("a WITH query")));
         }
-        let table = self.catalog.table(&parts).ok_or_else(|| {
-            at(name.span())(Error::new(Code::NoSuchTable, format!("relation \"{}\" does not exist", parts.join("."))))
-        })?;
+        let table = self.stored_table(name)?;
         let (relation, item) = self.source(Source::Table(table.clone()), table.columns.clone(), parts.pop())?;
+        let all: Vec<_> = item.columns.iter().map(|column| column.id).collect();
+        let table_use = self.add_table_use(&table, all.clone());
+        add_columns(&mut self.table_uses[table_use].needs.select, []);
         if !table.primary_key.is_empty() {
-            let all: Vec<_> = item.columns.iter().map(|column| column.id).collect();
             let key = table.primary_key.iter().map(|position| all[*position]).collect();
             self.level.keyed_tables.push(KeyedColumns { key, all });
         }
-        Ok((relation, item))
+        Ok(((relation, item), ItemKind::Table(table_use)))
     }
 }

@@ -54,7 +54,7 @@ struct Merged {
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn joined(&mut self, first: &'a ast::TableFactor, joins: &'a [ast::Join]) -> Result<Relation> {
+    pub(crate) fn joined(&mut self, first: &'a ast::TableFactor, joins: &'a [ast::Join]) -> Result<Relation> {
         self.nested(|binder| match joins.split_last() {
             None => binder.table_factor(first),
             Some((last, earlier)) => binder.join(first, earlier, last),
@@ -102,9 +102,10 @@ impl<'a> Binder<'a> {
         if !is_nullable {
             return self.joined(first, joins).map(Box::new);
         }
-        let start = self.level.items.len();
+        let (start, first_lockable) = (self.level.items.len(), self.level.lockable.items.len());
         let side =
             self.without_recursion("the nullable side of an outer join", |binder| binder.joined(first, joins))?;
+        self.level.lockable.items[first_lockable..].iter_mut().for_each(|item| item.is_nullable = true);
         let mark = self.new_column(Type::BOOL);
         self.level.items[start..].iter_mut().for_each(|item| item.mark = item.mark.or(Some(mark)));
         Ok(Box::new(side.then(Step::Mark(mark))))

@@ -3,18 +3,23 @@
 mod from;
 mod grouping;
 mod joins;
+mod locking;
 mod order;
 mod output_names;
 mod select;
 mod table_functions;
 mod with;
 
+pub use from::check_distinct_names;
+pub use locking::Lockable;
+pub use select::expand;
 pub use with::WithName;
 
 use crate::Binder;
-use crate::errors::{malformed, refuse_present, unsupported};
+use crate::errors::{at, malformed, refuse_present, unsupported};
 use crate::relation::{Query, Relation, SetOperator, Source};
 use crate::scope::{Clause, FromItem};
+use crate::writes::{start_of, written_statement};
 use model::Result;
 use order::Tail;
 use scalar::order::check_comparable;
@@ -37,7 +42,6 @@ fn is_all(quantifier: SetQuantifier) -> Result<bool> {
 
 fn check_clauses(query: &ast::Query) -> Result<()> {
     refuse_present([
-        (!query.locks.is_empty(), "a locking clause in this place"),
         (query.for_clause.is_some(), "FOR XML or FOR JSON"),
         (query.settings.is_some(), "SETTINGS"),
         (query.format_clause.is_some(), "FORMAT"),
@@ -48,7 +52,12 @@ fn check_clauses(query: &ast::Query) -> Result<()> {
 impl<'a> Binder<'a> {
     /// Like `query`, and gives untyped outputs the type text.
     pub(crate) fn typed_query(&mut self, query: &'a ast::Query) -> Result<Query> {
-        self.query(query, Tail::default()).and_then(|query| self.with_typed_outputs(query))
+        self.untyped_query(query).and_then(|query| self.with_typed_outputs(query))
+    }
+
+    /// An output that is a literal or a parameter may still lack a type.
+    pub(crate) fn untyped_query(&mut self, query: &'a ast::Query) -> Result<Query> {
+        self.query(query, Tail::default())
     }
 
     fn with_typed_outputs(&mut self, mut query: Query) -> Result<Query> {
@@ -62,7 +71,11 @@ impl<'a> Binder<'a> {
     fn query(&mut self, query: &'a ast::Query, outer: Tail<'a>) -> Result<Query> {
         check_clauses(query)?;
         let tail = Tail::of(query)?.merged(outer)?;
-        self.with_clause(query.with.as_ref(), |binder| binder.body(&query.body, tail))
+        if let Some(statement) = written_statement(&query.body) {
+            return Err(at(start_of(statement))(malformed("a write cannot be part of a query, except in WITH")));
+        }
+        let bound = self.with_clause(query.with.as_ref(), |binder| binder.body(&query.body, tail))?;
+        self.locked(bound, query)
     }
 
     fn body(&mut self, body: &'a SetExpr, tail: Tail<'a>) -> Result<Query> {
@@ -128,6 +141,9 @@ impl<'a> Binder<'a> {
 
     fn unify_outputs(&mut self, queries: &mut [Query; 2], form: &str, compares_rows: bool) -> Result<Vec<Field>> {
         let [left, right] = queries;
+        if left.lockable.has_clause || right.lockable.has_clause {
+            return Err(unsupported(format_args!("a locking clause in an operand of {form}")));
+        }
         if left.outputs.len() != right.outputs.len() {
             return Err(malformed(format!("each {form} query must have the same number of columns")));
         }

@@ -91,13 +91,29 @@ impl<'a> Binder<'a> {
         if is_recursive && !self.level.aggregates.is_empty() {
             return Err(super::with::misplaced_recursion("a query with aggregates"));
         }
+        self.level.lockable.obstacle = self.obstacle_to_locks(select, &results);
         let grouped = self.grouped(filtered, groups, having, &mut results)?;
         let windowed = grouped.then(Step::Window(std::mem::take(&mut self.level.windows)));
         Ok(self.finish(windowed, results, limit))
     }
 
+    fn obstacle_to_locks(&self, select: &ast::Select, results: &Results<'a>) -> Option<&'static str> {
+        let clauses = [
+            (results.distinct.is_some(), "DISTINCT"),
+            (matches!(&select.group_by, ast::GroupByExpr::Expressions(keys, _) if !keys.is_empty()), "GROUP BY"),
+            (select.having.is_some(), "HAVING"),
+            (!self.level.aggregates.is_empty(), "aggregate functions"),
+            (!self.level.windows.is_empty(), "window functions"),
+            (!self.level.set_calls.is_empty(), "set-returning functions in its select list"),
+        ];
+        clauses.into_iter().find(|(is_present, _)| *is_present).map(|(_, name)| name)
+    }
+
     /// Applies ORDER BY and LIMIT to VALUES or a set operation.
     pub(super) fn select_all(&mut self, source: Source, fields: Vec<Field>, tail: Tail<'a>) -> Result<Query> {
+        if matches!(source, Source::SetOperation { .. }) {
+            self.level.lockable.obstacle = Some("UNION, INTERSECT or EXCEPT");
+        }
         let (relation, item) = self.source(source, fields, None)?;
         self.level.items.push(item);
         self.level.clause = Clause::Plain("this ORDER BY");
@@ -105,6 +121,15 @@ impl<'a> Binder<'a> {
         self.order_by(tail, &mut results)?;
         let limit = self.limit(tail)?;
         Ok(self.finish(relation, results, limit))
+    }
+
+    /// Binds a select list whose expressions read one row each, as that of RETURNING.
+    pub(crate) fn typed_outputs(&mut self, items: &'a [ast::SelectItem]) -> Result<Vec<Output>> {
+        let mut outputs = Vec::new();
+        for item in items {
+            outputs.extend(self.select_item(item)?.into_iter().map(|item| item.output));
+        }
+        outputs.into_iter().map(|it| Ok(Output { value: self.with_known_type(it.value)?, name: it.name })).collect()
     }
 
     fn select_item(&mut self, item: &'a ast::SelectItem) -> Result<Vec<SelectItem<'a>>> {
@@ -122,19 +147,27 @@ impl<'a> Binder<'a> {
             }
             _ => return Err(unsupported("this kind of item in a select list")),
         };
+        if let Some(outputs) = self.expansion(expr) {
+            return outputs.map(expanded);
+        }
+        let value = self.expr(expr)?;
+        let name = alias.unwrap_or_else(|| output_name(expr, &value, &self.subqueries));
+        Ok(vec![SelectItem { output: Output { name, value }, written: Some(expr) }])
+    }
+
+    /// Expands `table.*` and `(record).*`. None for any other expression.
+    pub(crate) fn expansion(&mut self, expr: &'a ast::Expr) -> Option<Result<Vec<Output>>> {
         if let ast::Expr::QualifiedWildcard(table, _) = expr {
-            return self.star_of(table).map(expanded);
+            return Some(self.star_of(table));
         }
         // The front end parses `(record).*` as a field with this name.
         if let ast::Expr::CompoundFieldAccess { root, access_chain } = expr
             && let [chain @ .., AccessExpr::Dot(ast::Expr::Identifier(last))] = &access_chain[..]
             && last.value == "*"
         {
-            return self.access(root, chain).and_then(|record| self.fields_of(&record)).map(expanded);
+            return Some(self.access(root, chain).and_then(|record| self.fields_of(&record)));
         }
-        let value = self.expr(expr)?;
-        let name = alias.unwrap_or_else(|| output_name(expr, &value, &self.subqueries));
-        Ok(vec![SelectItem { output: Output { name, value }, written: Some(expr) }])
+        None
     }
 
     fn order_by(&mut self, tail: Tail<'a>, results: &mut Results<'a>) -> Result<()> {
@@ -215,6 +248,7 @@ impl<'a> Binder<'a> {
                 Step::Distinct(keys)
             });
         }
-        Query { relation: expand(relation.then(Step::Sort(order)), set_calls).then(limit), outputs }
+        let relation = expand(relation.then(Step::Sort(order)), set_calls).then(limit);
+        Query { relation, outputs, lockable: std::mem::take(&mut self.level.lockable) }
     }
 }

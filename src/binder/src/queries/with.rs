@@ -1,5 +1,5 @@
 //! WITH queries. A recursive one is `first UNION [ALL] next`, where `next` reads the query once, and `first` decides
-//! the types of the columns.
+//! the types of the columns. Those of the statement's own WITH may be writes.
 
 use super::from::{check_no_types, rename_columns};
 use super::order::Tail;
@@ -7,9 +7,11 @@ use crate::Binder;
 use crate::errors::{INVALID_RECURSION, at, invalid, mismatch, refuse_present, unsupported};
 use crate::relation::{Query, Recursion, SetOperator, Source, WithQuery};
 use crate::scope::{Reference, folded};
+use crate::writes::{start_of, written_statement};
 use model::{Error, Result, sqlstate};
 use scalar::{Field, Type};
 use sqlparser::ast::{self, SetExpr};
+use std::ops::Range;
 
 /// A WITH query as FROM sees it.
 pub struct WithName {
@@ -18,6 +20,8 @@ pub struct WithName {
     position: usize,
     fields: Vec<Field>,
     state: State,
+    /// Its part of `Binder::table_uses`, as long as nothing makes it run.
+    idle_uses: Range<usize>,
 }
 
 enum State {
@@ -44,7 +48,7 @@ fn named_fields(query: &Query, alias: &ast::TableAlias) -> Result<Vec<Field>> {
 
 impl<'a> Binder<'a> {
     /// Runs a step that can name these queries.
-    pub(super) fn with_clause<T>(
+    pub(crate) fn with_clause<T>(
         &mut self,
         with: Option<&'a ast::With>,
         step: impl FnOnce(&mut Self) -> Result<T>,
@@ -57,6 +61,7 @@ impl<'a> Binder<'a> {
             position,
             fields: Vec::new(),
             state: State::Waiting,
+            idle_uses: 0..0,
         });
         if with.recursive {
             self.with_names.extend(&mut names);
@@ -69,10 +74,11 @@ impl<'a> Binder<'a> {
             }
             refuse_present([(cte.from.is_some(), "FROM after a WITH query")])?;
             check_no_types(Some(&cte.alias))?;
-            let references = self.references.len();
+            self.check_write(cte, first_position)?;
+            let (references, first_use) = (self.references.len(), self.table_uses.len());
             let (query, recursion) = self.nested(|binder| match with.recursive {
                 true => binder.recursive_query(cte, slot),
-                false => Ok((binder.typed_query(&cte.query)?, None)),
+                false => Ok((binder.query_or_write(&cte.query)?, None)),
             })?;
             self.with_names.extend(names.next());
             let mut outer: Vec<Reference> = self.references_since(references).collect();
@@ -80,12 +86,25 @@ impl<'a> Binder<'a> {
             outer.dedup_by_key(|reference| reference.id);
             let entry = &mut self.with_names[slot];
             (entry.fields, entry.state) = (named_fields(&query, &cte.alias)?, State::Bound(outer));
+            entry.idle_uses = if query.is_write() { 0..0 } else { first_use..self.table_uses.len() };
             let is_materialized = cte.materialized.map(|it| it == ast::CteAsMaterialized::Materialized);
             self.with_queries[entry.position] = Some(WithQuery { name, query, recursion, is_materialized });
         }
         let result = step(self);
-        self.with_names.truncate(start);
+        // PostgreSQL checks no privileges for a query that nothing reads.
+        for position in self.with_names.drain(start..).flat_map(|entry| entry.idle_uses) {
+            self.table_uses[position].is_checked = false;
+        }
         result
+    }
+
+    /// Refuses a write where it could not run exactly once. `first_position` is that of its WITH in `with_queries`.
+    fn check_write(&self, cte: &ast::Cte, first_position: usize) -> Result<()> {
+        let Some(statement) = written_statement(&cte.query.body) else { return Ok(()) };
+        let is_nested = first_position > 0 || self.level_number() > 0;
+        let is_merge = matches!(statement, ast::Statement::Merge(_));
+        refuse_present([(is_merge, "MERGE in WITH"), (is_nested, "a write in a WITH below the top of the statement")])
+            .map_err(at(start_of(statement)))
     }
 
     /// Binds a query of WITH RECURSIVE, which need not read itself. `slot` is its position in `with_names`.
@@ -96,9 +115,10 @@ impl<'a> Binder<'a> {
             query = inner;
         }
         let SetExpr::SetOperation { left, op: ast::SetOperator::Union, set_quantifier, right } = &*query.body else {
-            return Ok((self.typed_query(query)?, None));
+            return Ok((self.query_or_write(&cte.query)?, None));
         };
         super::check_clauses(query)?;
+        refuse_present([(!query.locks.is_empty(), "a locking clause after UNION")])?;
         let (is_all, tail) = (super::is_all(*set_quantifier)?, Tail::of(query)?);
         self.with_clause(query.with.as_ref(), |binder| {
             let first = binder.body(left, Tail::default())?;
@@ -133,6 +153,11 @@ impl<'a> Binder<'a> {
                 Source::WorkTable(entry.position)
             }
             State::Bound(outer) => {
+                let bound = self.with_queries.get(entry.position).and_then(Option::as_ref);
+                if entry.fields.is_empty() && bound.is_some_and(|it| it.query.is_write()) {
+                    return Err(unsupported("reading a write without RETURNING"));
+                }
+                entry.idle_uses = 0..0;
                 self.references.extend(&*outer);
                 Source::With(entry.position)
             }

@@ -1,61 +1,75 @@
-//! A session on the binder alone, for tests and the example. It has tables without rows, and evaluates expressions.
+//! A session on the binder alone, for tests and the example. It has tables, and evaluates expressions.
+
+pub mod parse;
+mod tables;
 
 use binder::relation::{BoundQuery, Relation, Step};
+use binder::writes::WriteRules;
 use binder::{Binder, Catalog, TableDescription};
 use model::enums::EnumDefinition;
-use model::{Code, Error, Result, Value};
+use model::{Result, Value};
 use postgres::datetime::DateOrder;
 use postgres::values::{ByteaOutput, IntervalStyle, Style};
 use scalar::errors::unsupported;
 use scalar::evaluate::Inputs;
-use scalar::{Field, Type, text_format};
-use sql_syntax::dialect::PicodataDialect;
-use sqlparser::ast::{self, Statement};
-use sqlparser::parser::Parser;
+use scalar::{Type, text_format};
 use std::sync::Arc;
 
 pub struct Session {
     style: Style,
-    tables: Vec<Arc<TableDescription>>,
+    tables: Vec<tables::Table>,
+    enums: Vec<EnumDefinition>,
 }
 
 impl Catalog for Session {
     fn table(&self, name: &[String]) -> Option<Arc<TableDescription>> {
-        self.tables.iter().rfind(|table| Some(&table.name) == name.last()).cloned()
+        self.tables.iter().map(|table| &table.description).rfind(|table| Some(&table.name) == name.last()).cloned()
+    }
+
+    fn write_rules(&self, table: &TableDescription) -> Option<WriteRules> {
+        self.tables.iter().rfind(|it| it.description.name == table.name).map(|it| it.rules.clone())
     }
 
     fn user_type(&self, name: &str) -> Option<Type> {
-        let mood = EnumDefinition { name: name.into(), labels: ["sad", "ok", "happy"].map(Into::into).into() };
-        (name == "mood").then(|| Type::Enum(mood.intern()))
+        self.enums.iter().rfind(|it| it.name == name).map(|it| Type::Enum(it.clone().intern()))
     }
-}
-
-fn parse(text: &str) -> Result<Statement> {
-    let parsed =
-        Parser::parse_sql(&PicodataDialect, text).map_err(|error| Error::new(Code::Syntax, error.to_string()))?;
-    parsed.try_into().map(|[only]: [Statement; 1]| only).map_err(|_| unsupported("a text of several statements"))
 }
 
 impl Session {
     pub fn new() -> Self {
         let style =
             Style { date_order: Some(DateOrder::Mdy), now_us: Some(postgres::session::now_us()), ..Style::default() };
-        Self { style, tables: Vec::new() }
+        let mood = EnumDefinition { name: "mood".into(), labels: ["sad", "ok", "happy"].map(Into::into).into() };
+        Self { style, tables: Vec::new(), enums: vec![mood] }
     }
 
     /// Answers a line of a file in `tests/expressions`: see `tests/recorded.rs`.
     pub fn answer(&mut self, line: &str) -> Result<String> {
         match line.split_once(' ') {
             Some(("SET", assignment)) => self.set(assignment).map(|()| String::new()),
-            Some(("CREATE", _)) => self.create_table(line).map(|()| String::new()),
+            Some(("DISCARD", "ALL")) => {
+                *self = Self::new();
+                Ok(String::new())
+            }
+            Some(("CREATE", _)) => self.create(line).map(|()| String::new()),
             Some(("DESCRIBE", query)) => self.bind(query).map(|bound| describe(&bound)),
-            _ => self.evaluate(&self.bind(&format!("SELECT {line}"))?),
+            Some(("PREPARE", statement)) => self.bind(statement).map(|bound| {
+                let privileges = bound.privileges.iter().map(|table| format!("; {table}"));
+                format!("({}){}", describe(&bound), privileges.collect::<String>())
+            }),
+            Some(("RUN", write)) => {
+                self.bind(write).and_then(|it| self.run(&it).and_then(|rows| self.evaluate(&it, rows)))
+            }
+            _ => {
+                let bound = self.bind(&format!("SELECT {line}"))?;
+                self.evaluate(&bound, self.rows(&bound.query.relation, bound.columns.len())?)
+            }
         }
     }
 
     pub fn bind(&self, text: &str) -> Result<BoundQuery> {
-        let Statement::Query(query) = parse(text)? else { return Err(unsupported("this statement")) };
-        Binder::new(self, &self.style, Vec::new()).bind_query(&query)
+        let (statement, detached) = parse::statement(text)?;
+        Binder::new(self, &self.style, Vec::new()).bind_statement(&statement, &detached)
     }
 
     fn set(&mut self, assignment: &str) -> Result<()> {
@@ -73,25 +87,9 @@ impl Session {
         Ok(())
     }
 
-    /// The columns that are marked PRIMARY KEY form the key together.
-    fn create_table(&mut self, text: &str) -> Result<()> {
-        let Statement::CreateTable(table) = parse(text)? else { return Err(unsupported("this statement")) };
-        let name = sql_syntax::fold_case(table.name.0.last().unwrap().as_ident().unwrap()).text;
-        let mut description = TableDescription { name, columns: Vec::new(), primary_key: Vec::new() };
-        for (position, column) in table.columns.iter().enumerate() {
-            let ty = self.bind(&format!("SELECT NULL::{}", column.data_type))?.query.fields().remove(0).ty;
-            description.columns.push(Field { name: sql_syntax::fold_case(&column.name).text, ty });
-            if column.options.iter().any(|it| matches!(it.option, ast::ColumnOption::PrimaryKey(_))) {
-                description.primary_key.push(position);
-            }
-        }
-        self.tables.push(Arc::new(description));
-        Ok(())
-    }
-
-    fn evaluate(&self, bound: &BoundQuery) -> Result<String> {
+    fn evaluate(&self, bound: &BoundQuery, rows: Vec<Vec<Value>>) -> Result<String> {
         let mut lines = Vec::new();
-        for row in self.rows(&bound.query.relation, bound.columns.len())? {
+        for row in rows {
             let inputs = Inputs::new(&row, &[], &self.style);
             let texts = bound.query.outputs.iter().map(|output| match &*inputs.evaluate(&output.value)? {
                 Value::Null => Ok("NULL".to_owned()),

@@ -67,6 +67,10 @@ fn check_volatile_calls(plan: &LogicalPlan) -> DfResult<()> {
 
 impl Planner<'_> {
     pub(crate) fn statement(&mut self) -> DfResult<LogicalPlan> {
+        // A write in WITH must run even if nothing reads it, and then no step below would meet it.
+        if self.query.has_write() {
+            return Err(crate::unsupported("a write"));
+        }
         let rows = self.relation(&self.query.query.relation)?;
         let outputs = self.lower_all(self.query.query.outputs.iter().map(|it| &it.value), rows.plan.schema())?;
         // A subquery among the outputs becomes a join, which must come before the sort.
@@ -106,6 +110,8 @@ impl Planner<'_> {
             Step::DistinctOn { keys, order } => self.distinct_on(rows, keys, order),
             Step::Sort(keys) => Ok(Rows { order: keys.clone(), ..rows }),
             Step::Limit { offset, count, with_ties } => self.limit(rows, offset.as_ref(), count.as_ref(), *with_ties),
+            Step::Lock(_) => Err(crate::unsupported("a locking clause")),
+            Step::Write(_) => Err(crate::unsupported("a write")),
         }
     }
 

@@ -1,0 +1,91 @@
+//! Parses a statement into the tree that the front end makes of it.
+//!
+//! The front end is above the binder, so its rewrites of the tokens of writes and locking clauses are compiled here too.
+//! They expect this module as `crate::parse`.
+
+#[path = "../../../sql-front/src/parse/tokens/array_targets.rs"]
+mod array_targets;
+#[path = "../../../sql-front/src/parse/tokens/conflict_targets.rs"]
+mod conflict_targets;
+#[path = "../../../sql-front/src/parse/tokens/locking.rs"]
+mod locking;
+
+mod parentheses {
+    use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+    pub struct TokenInsertions(pub Vec<(usize, Token)>);
+
+    impl TokenInsertions {
+        pub fn insert_into(self, tokens: &mut Vec<TokenWithSpan>) {
+            for (at, token) in self.0.into_iter().rev() {
+                tokens.insert(at, TokenWithSpan::new(token, tokens[at].span));
+            }
+        }
+    }
+}
+
+use model::{Code, Error, Result};
+use sql_syntax::dialect::PicodataDialect;
+use sql_syntax::writes::{DetachedClauses, IndexTarget, take_overriding};
+use sqlparser::ast::{Query, Statement};
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+
+pub fn word_is(token: Option<&TokenWithSpan>, spelled: &str) -> bool {
+    token.is_some_and(|it| matches!(it.token, Token::Word(_)) && it.to_string().eq_ignore_ascii_case(spelled))
+}
+
+fn syntax_error(error: impl ToString) -> Error {
+    Error::new(Code::Syntax, error.to_string())
+}
+
+fn tokens_of(text: &str) -> Result<Vec<TokenWithSpan>> {
+    let mut tokens = Tokenizer::new(&PicodataDialect, text).tokenize_with_location().map_err(syntax_error)?;
+    tokens.retain(|it| !matches!(it.token, Token::Whitespace(_)));
+    Ok(tokens)
+}
+
+fn parse_all<T>(tokens: Vec<TokenWithSpan>, rule: impl FnOnce(&mut Parser) -> Result<T, ParserError>) -> Result<T> {
+    let mut parser = Parser::new(&PicodataDialect).with_tokens_with_locations(tokens);
+    let parsed = rule(&mut parser).map_err(syntax_error)?;
+    while parser.consume_token(&Token::SemiColon) {}
+    parser.expect_token(&Token::EOF).map(|_| parsed).map_err(syntax_error)
+}
+
+fn index_target(parser: &mut Parser) -> Result<IndexTarget, ParserError> {
+    parser.expect_token(&Token::LParen)?;
+    let keys = parser.parse_comma_separated(Parser::parse_expr)?;
+    parser.expect_token(&Token::RParen)?;
+    let predicate = parser.parse_keyword(Keyword::WHERE).then(|| parser.parse_expr()).transpose()?;
+    parser.expect_keyword(Keyword::DO).map(|_| IndexTarget { keys, predicate })
+}
+
+/// Whether MERGE INTO stands outside all parentheses.
+fn is_merge(tokens: &[TokenWithSpan]) -> bool {
+    let mut depth = 0;
+    tokens.windows(2).any(|pair| {
+        depth += i32::from(pair[0].token == Token::LParen) - i32::from(pair[0].token == Token::RParen);
+        depth == 0 && word_is(pair.first(), "merge") && word_is(pair.last(), "into")
+    })
+}
+
+pub fn definition(text: &str) -> Result<Statement> {
+    parse_all(tokens_of(text)?, |parser| parser.parse_statement())
+}
+
+/// Parses a query or a write.
+pub fn statement(text: &str) -> Result<(Query, DetachedClauses)> {
+    let mut tokens = tokens_of(text)?;
+    let overriding = take_overriding(&mut tokens);
+    array_targets::move_subscripts(&mut tokens);
+    locking::normalize_locking_clauses(&mut tokens);
+    let targets = conflict_targets::take_conflict_targets(&mut tokens).into_iter();
+    let conflict_targets =
+        targets.map(|(at, target)| Ok((at, parse_all(target, index_target)?))).collect::<Result<_>>()?;
+    let query = match is_merge(&tokens) {
+        true => parse_all(tokens, sql_syntax::merge::parse)?,
+        false => *parse_all(tokens, |parser| parser.parse_query())?,
+    };
+    Ok((query, DetachedClauses { overriding, conflict_targets }))
+}

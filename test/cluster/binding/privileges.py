@@ -22,7 +22,9 @@ def needed(session, statement):
         for _, table in tables:
             session.run(f"GRANT ALL ON {table} TO {ROLE}")
         session.run(f"PREPARE planned AS {statement}")
-        [[count]] = session.rows("SELECT cardinality(parameter_types) FROM pg_prepared_statements WHERE name = 'planned'")
+        [[count]] = session.rows(
+            "SELECT cardinality(parameter_types) FROM pg_prepared_statements WHERE name = 'planned'"
+        )
         nulls = ", ".join(["NULL"] * int(count))
         explain = f"EXPLAIN EXECUTE planned ({nulls})".removesuffix(" ()")
 

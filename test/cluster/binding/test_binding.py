@@ -7,7 +7,7 @@ import pytest
 from binding import entries, queries, writes
 from binding.comparison import ACCEPTED, INTERNAL, OTHER_VALUE, SAME, Comparison
 from binding.fuzz import RECORDED
-from binding.servers import Binder, Reference
+from binding.servers import Binder, Reference, reference_server
 from harness import ROOT
 
 WRONG = [INTERNAL, OTHER_VALUE, ACCEPTED]
@@ -71,10 +71,13 @@ def test_nested_expressions(expressions):
 
 
 def test_writes_of_the_sql_files(expressions):
-    for path in sorted(writes.FILES.glob("*.slt")):
-        if path.stem not in OTHER_PRIVILEGES:
-            writes.compare_file(expressions, path)
-    check(expressions, 0.9)
+    # The files leave schemas and roles behind, and another test runs them on the shared server.
+    with reference_server() as own:
+        comparison = Comparison(expressions.binder, own)
+        for path in sorted(writes.FILES.glob("*.slt")):
+            if path.stem not in OTHER_PRIVILEGES:
+                writes.compare_file(comparison, path)
+    check(comparison, 0.9)
 
 
 def test_tpch(planned):

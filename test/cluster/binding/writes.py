@@ -15,8 +15,10 @@ BEGINNING = re.compile(r"[(\s]*(SELECT|WITH|INSERT|UPDATE|DELETE|MERGE)\b", re.I
 WRITE_OR_LOCK = re.compile(r"\b(INSERT|UPDATE|DELETE|MERGE|FOR\s+(KEY\s+)?SHARE)\b", re.IGNORECASE)
 SCHEMA = "binding_writes"
 ENUMS = f"""
-    SELECT format('CREATE TYPE %I AS ENUM (%s)', typname, string_agg(quote_literal(enumlabel), ', ' ORDER BY enumsortorder))
-    FROM pg_type t JOIN pg_enum ON enumtypid = t.oid WHERE typnamespace = to_regnamespace('{SCHEMA}') GROUP BY typname"""
+    SELECT format('CREATE TYPE %I AS ENUM (%s)', typname,
+        string_agg(quote_literal(enumlabel), ', ' ORDER BY enumsortorder))
+    FROM pg_type t JOIN pg_enum ON enumtypid = t.oid WHERE typnamespace = to_regnamespace('{SCHEMA}')
+    GROUP BY typname"""
 TABLES = f"""
     SELECT format('CREATE TABLE %I (%s)', relname, concat_ws(', ',
         (SELECT string_agg(format('%I %s %s', attname, format_type(atttypid, atttypmod), CASE

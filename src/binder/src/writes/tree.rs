@@ -28,7 +28,7 @@ pub struct Write {
 
 #[derive(Debug)]
 pub enum Action {
-    Insert(NewRows, Option<OnConflict>),
+    Insert(NewRows, Option<Box<OnConflict>>),
     Update(Assignments),
     Delete,
     /// The first clause that applies to a row decides. `is_matched` is NULL for a row of the source without a partner.

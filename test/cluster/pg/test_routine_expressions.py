@@ -57,6 +57,7 @@ WITHOUT_QUERY = [
     "n := 'NaN'; t := n + 1 || ' ' || (n > 1e100)",
     "n := '-Infinity'; f := n; t := f",
     "n := 2.5 + 1e-45; k := n; cents := n / 3; f := n; t := concat_ws(' ', k, cents, f)",
+    "f := 1e-30; n := f; t := n; f := 'Infinity'; n := f; t := t || n; n := '0.10'::jsonb; t := t || n",
     "cents := 10::numeric ^ 50",
     "k := 10::numeric ^ 50",
     "t := floor(1.15 * power(10::numeric, 2)) || ' ' || sqrt(2::numeric) || ' ' || div(k, 1) / 2",
@@ -176,6 +177,12 @@ def test_expressions_stop_at_the_timeout(pg_instance, pair, body):
         db.execute("SET statement_timeout = 50")
         with pytest.raises(psycopg.errors.QueryCanceled):
             db.execute("SELECT computed()")
+
+
+def test_a_literal_of_the_current_time_is_read_in_each_transaction(pair):
+    ours, _ = pair
+    ours.execute(FUNCTION.format("t := 'now'::timestamptz = now() AND 'today'::date = current_date"))
+    assert [value(ours, "SELECT computed()") for _ in range(2)] == ["true", "true"]
 
 
 def test_a_loop_calls_the_function_that_it_has_replaced(pair):

@@ -9,6 +9,7 @@ use crate::body::raise::display_text;
 use crate::dml::SourceCasts;
 use crate::routine::unpadded;
 use crate::statement::DeclaredType;
+use model::array::ELEMENTS_MAX;
 use model::msgpack::Reader;
 use model::types::TypeSpelling;
 use model::{Code, ColumnType, Decimal, Error, Result, Value, conversion, json, precision, text};
@@ -51,11 +52,13 @@ pub(crate) fn needs_no_conversion(source: &Scalar, to: &DeclaredType) -> bool {
         (Value::Integer(number), ColumnType::Integer) => i32::try_from(*number).is_ok(),
         (Value::Integer(_), ColumnType::BigInt) => true,
         (Value::Text(_), ColumnType::Text) => source.ty == ColumnType::Text,
-        (Value::Array(items), ColumnType::Array(_)) if source.ty == to.ty => items.iter().all(|item| match item {
-            Value::Integer(_) => to.ty.scalar().is_integer(),
-            Value::Text(_) => to.ty.scalar() == ColumnType::Text,
-            other => other.is_null(),
-        }),
+        (Value::Array(items), ColumnType::Array(_)) if source.ty == to.ty && items.len() <= ELEMENTS_MAX => {
+            items.iter().all(|item| match item {
+                Value::Integer(_) => to.ty.scalar().is_integer(),
+                Value::Text(_) => to.ty.scalar() == ColumnType::Text,
+                other => other.is_null(),
+            })
+        }
         _ => false,
     };
     is_kept && to.domain.is_none()
@@ -66,7 +69,10 @@ pub(crate) fn exact_value(source: &Scalar, to: &DeclaredType) -> Option<Value> {
     match &source.value {
         _ if !is_exact(to) || to.domain.is_some() => None,
         value if source.ty == EXACT_NUMERIC => Some(value.clone()),
-        Value::Text(text) if text::is_text(source.ty) => text.parse::<Numeric>().ok().map(Numeric::into_value),
+        Value::Text(text) => text.parse::<Numeric>().ok().map(Numeric::into_value),
+        Value::Double(float) => {
+            Some(float_digits(*float, source.ty).parse::<Numeric>().ok()?.trim_scale().into_value())
+        }
         _ => None,
     }
 }
@@ -147,15 +153,17 @@ fn cast(source: Scalar, to: ColumnType, zone: TimeZone) -> Result<Value> {
     }
 }
 
+/// As a NUMERIC, a float keeps only the digits that every value of its type has.
+fn float_digits(float: f64, ty: ColumnType) -> String {
+    let digits = if ty == ColumnType::Real { f32::DIGITS } else { f64::DIGITS };
+    format!("{float:.*e}", digits as usize - 1)
+}
+
 fn exact_number(source: Scalar) -> Result<Value> {
     let written = match source.value {
         Value::Decimal(number) => return Ok(Value::Decimal(number)),
         Value::Integer(number) => return Ok(Value::Decimal(Decimal::from(number))),
-        // A float keeps only the digits that every value of its type has.
-        Value::Double(float) => {
-            let digits = if source.ty == ColumnType::Real { f32::DIGITS } else { f64::DIGITS };
-            format!("{float:.*e}", digits as usize - 1).parse::<f64>().unwrap_or(float).to_string()
-        }
+        Value::Double(float) => float_digits(float, source.ty).parse::<f64>().unwrap_or(float).to_string(),
         other => display_text(&other),
     };
     written.trim().parse::<Decimal>().map(Value::Decimal).or_else(|_| text::read(&written, PLAIN_NUMERIC))

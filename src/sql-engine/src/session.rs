@@ -10,6 +10,7 @@ use crate::plan::semantics::array_rules;
 use crate::plan::semantics::catalog_types;
 use crate::plan::semantics::date_input;
 use crate::plan::semantics::dialect;
+use crate::plan::semantics::distinct_order;
 use crate::plan::semantics::evaluation_order;
 use crate::plan::semantics::expressions;
 use crate::plan::semantics::json_values;
@@ -431,7 +432,8 @@ impl Session {
 
     /// Optimises a logical plan and builds its physical plan, not yet distributed.
     pub async fn physical_plan(&self, plan: &LogicalPlan, schema: &dyn Schema) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimised = check_costly_operators(plan.clone(), schema.supports_format_17())
+        let optimised = distinct_order::sort_distinct_values(plan.clone())
+            .and_then(|plan| check_costly_operators(plan, schema.supports_format_17()))
             .and_then(|plan| with_folding_budget(|| self.state.optimize(&plan)))
             .and_then(functional_dependencies::unwrap_hidden_expressions);
         let optimised =

@@ -8,6 +8,7 @@ pub mod comparisons;
 pub mod date_input;
 mod decimal_values;
 pub mod dialect;
+pub mod distinct_order;
 pub mod evaluation_order;
 pub mod expressions;
 pub mod float_values;

@@ -122,7 +122,7 @@ fn collect_entries(call: &AggregateFunction) -> DfResult<Expr> {
 }
 
 /// Strips the aliases and casts that the optimiser put around an expression.
-fn strip_casts(expr: &Expr) -> &Expr {
+pub fn strip_casts(expr: &Expr) -> &Expr {
     match expr {
         Expr::Alias(alias) => strip_casts(&alias.expr),
         Expr::Cast(cast) => strip_casts(&cast.expr),

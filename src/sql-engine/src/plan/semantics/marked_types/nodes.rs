@@ -132,6 +132,7 @@ fn group(aggregate: Aggregate) -> DfResult<LogicalPlan> {
 /// the expression that computes its result from that column; None if the call stays.
 fn with_marked_result(call: &mut Expr, name: &str, input: &DFSchema) -> Option<Expr> {
     let mut new = call.clone().unalias_nested().data;
+    let is_distinct = matches!(&new, Expr::AggregateFunction(it) if it.params.distinct);
     let (function, args, order): (&str, _, &mut [SortExpr]) = match &mut new {
         Expr::AggregateFunction(it) => (it.func.name(), &mut it.params.args, &mut it.params.order_by),
         Expr::WindowFunction(it) => (it.fun.name(), &mut it.params.args, &mut []),
@@ -139,8 +140,8 @@ fn with_marked_result(call: &mut Expr, name: &str, input: &DFSchema) -> Option<E
     };
     let value = args.first_mut()?;
     let ty = type_compared_by_key(value, input).filter(|ty| *ty != ColumnType::Jsonb)?;
-    // With DISTINCT, ORDER BY must equal the argument, so an argument that is its own order gets the sort key too.
-    let is_ordered_by_value = !order.is_empty() && order.iter().all(|key| key.expr == *value);
+    // With DISTINCT the argument is the order, whether or not ORDER BY repeats it, so it gets the sort key too.
+    let is_ordered_by_value = (is_distinct || !order.is_empty()) && order.iter().all(|key| key.expr == *value);
     let (result, needs_keys) = match function {
         "min" | "max" => (ty, true),
         "array_agg" if ty.element().is_none() => (ty.array(), is_ordered_by_value),

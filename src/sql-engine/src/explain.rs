@@ -6,6 +6,7 @@ use crate::run::gather::{FragmentRunStats, GatherExec};
 use crate::run::lookups::CollectKeysExec;
 use crate::run::spill::SpillExec;
 use crate::run::split_batches::SplitBatchesExec;
+use crate::run::unions::BranchesInTurnExec;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
@@ -104,8 +105,14 @@ fn show_time(micros: u64) -> String {
 
 /// Splits a formatted plan into lines, leaving out the nodes that only pass rows through.
 fn lines(text: &str) -> Vec<String> {
-    const HIDDEN: [&str; 5] =
-        ["CooperativeExec", HidePropertiesExec::NAME, SplitBatchesExec::NAME, SpillExec::NAME, CollectKeysExec::NAME];
+    const HIDDEN: [&str; 6] = [
+        "CooperativeExec",
+        HidePropertiesExec::NAME,
+        SplitBatchesExec::NAME,
+        SpillExec::NAME,
+        CollectKeysExec::NAME,
+        BranchesInTurnExec::NAME,
+    ];
     let mut hidden: Vec<usize> = Vec::new();
     let mut out = Vec::new();
     for line in text.lines().filter(|line| !line.trim().is_empty()) {

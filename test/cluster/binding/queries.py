@@ -30,6 +30,18 @@ def is_query(text):
     return re.match(r"[(\s]*(SELECT|WITH|VALUES|TABLE)\b", text, re.IGNORECASE) and not WRITES.search(text)
 
 
+def without_scales(result):
+    """INTERSECT returns 1 or 1.00 if it has both. In PostgreSQL the estimated sizes of its operands decide."""
+    if "sqlstate" in result:
+        return result
+
+    def plain(text, type_):
+        return text.rstrip("0").rstrip(".") if type_ == "numeric" and text and "." in text else text
+
+    rows = [[plain(*cell) for cell in zip(row, result["types"], strict=True)] for row in result["rows"]]
+    return {**result, "rows": rows}
+
+
 def as_answer(result, is_ordered):
     if "sqlstate" in result:
         return Answer(f"error {result['sqlstate']}", result["message"])
@@ -64,7 +76,8 @@ class Queries(Tally):
         return ("sqlstate" in self.cluster.request(["run", text])) == ("sqlstate" in self.theirs(text))
 
     def ask(self, text, is_ordered, place=""):
-        ours, theirs = (as_answer(it, is_ordered) for it in (self.cluster.request(["bind", text]), self.theirs(text)))
+        results = (self.cluster.request(["bind", text]), self.theirs(text))
+        ours, theirs = (as_answer(without_scales(it) if " INTERSECT " in text else it, is_ordered) for it in results)
         self.add(f"{place} {text}", ours, theirs, name=re.sub(r"\d+", "", ours.message)[:60])
         return ours
 

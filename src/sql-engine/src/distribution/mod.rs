@@ -71,6 +71,9 @@ use sql_functions::limits::ROW_LIMIT_MAX;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The most sharded branches of a UNION ALL that get a request each, so that they keep their order.
+const ORDERED_BRANCHES_MAX: usize = 16;
+
 /// Options of the distribution planner.
 #[derive(Clone, Copy, Debug)]
 pub struct DistributionOptions {
@@ -85,7 +88,7 @@ pub fn distribute(
     options: DistributionOptions,
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
     let mut placer = DistributionPlanner { schema, options, broadcasts: Vec::new(), shuffle_count: 0 };
-    let placed = placer.place(add_join_yields(plan)?)?;
+    let placed = placer.place(add_join_yields(plan)?, true)?;
     order::finalize_sorts(placer.at_router(placed)?)
 }
 
@@ -146,12 +149,15 @@ impl PlacedPlan {
 }
 
 impl DistributionPlanner<'_> {
-    fn place(&mut self, plan: Arc<dyn ExecutionPlan>) -> DfResult<PlacedPlan> {
+    /// With `is_order_seen`, the order of the node's rows is that of the result, or decides which rows a LIMIT takes.
+    fn place(&mut self, plan: Arc<dyn ExecutionPlan>, is_order_seen: bool) -> DfResult<PlacedPlan> {
         if plan.children().is_empty() {
             return Ok(place_leaf(plan));
         }
         let children: Vec<Arc<dyn ExecutionPlan>> = plan.children().into_iter().cloned().collect();
-        let children = children.into_iter().map(|child| self.place(child)).collect::<DfResult<Vec<_>>>()?;
+        let shows_order = limit_of(&*plan).is_some() || is_order_seen && passes_rows_in_order(&*plan);
+        let children =
+            children.into_iter().map(|child| self.place(child, shows_order)).collect::<DfResult<Vec<_>>>()?;
         if calls_function_of_router(&plan)? {
             let inputs = children.into_iter().map(|child| self.at_router(child)).collect::<DfResult<_>>()?;
             return Ok(PlacedPlan::router(rebuild(plan, inputs)?));
@@ -160,7 +166,7 @@ impl DistributionPlanner<'_> {
             return place_unsharded(plan, children);
         }
         if plan.is::<UnionExec>() {
-            return self.union(children);
+            return self.union(children, is_order_seen);
         }
         if join::is_join(&*plan) {
             return self.join(plan, children);
@@ -277,12 +283,17 @@ impl DistributionPlanner<'_> {
     }
 
     /// Places a UNION ALL. Sharded inputs are united on the storages. The others are read on the router, or each
-    /// storage would repeat their rows.
-    fn union(&mut self, children: Vec<PlacedPlan>) -> DfResult<PlacedPlan> {
+    /// storage would repeat their rows. A storage would also mix its branches with those of the others, so each is
+    /// gathered by itself where the order is seen.
+    fn union(&mut self, children: Vec<PlacedPlan>, is_order_seen: bool) -> DfResult<PlacedPlan> {
+        let sharded_count = children.iter().filter(|it| matches!(it.location, PlanLocation::Storages(_))).count();
+        let keeps_order = is_order_seen && sharded_count <= ORDERED_BRANCHES_MAX;
         let (mut spread, mut rest) = (Vec::new(), Vec::new());
         for child in children {
             match child.location {
-                PlanLocation::Storages(place) if place.limit.is_none() => spread.push((child.plan, place)),
+                PlanLocation::Storages(place) if place.limit.is_none() && !keeps_order => {
+                    spread.push((child.plan, place))
+                }
                 place => rest.push(PlacedPlan { plan: child.plan, location: place }),
             }
         }
@@ -437,6 +448,14 @@ fn is_serializable(function: &dyn WindowExpr) -> bool {
 /// Whether a node passes rows through unchanged.
 fn is_pass_through(plan: &dyn ExecutionPlan) -> bool {
     plan.is::<CooperativeExec>() || plan.is::<CoalescePartitionsExec>()
+}
+
+fn passes_rows_in_order(plan: &dyn ExecutionPlan) -> bool {
+    is_pass_through(plan)
+        || plan.is::<ProjectionExec>()
+        || plan.is::<FilterExec>()
+        || plan.is::<UnnestExec>()
+        || plan.is::<UnionExec>()
 }
 
 /// Returns the offset and the row count of a LIMIT node.

@@ -23,7 +23,7 @@ use crate::run::read_views::SharedReadViews;
 use crate::run::shuffle::ShuffleOutputs;
 use crate::run::site::{ExecutionSite, query_pool};
 use crate::run::spill::{ResultFile, SpillFolder};
-use crate::run::{fragment, lookups, provider, read_views, spill, split_batches};
+use crate::run::{fragment, lookups, provider, read_views, spill, split_batches, unions};
 use crate::session::{Purpose, Session};
 use crate::{distribution, explain, lowering};
 use datafusion::arrow::datatypes::SchemaRef;
@@ -631,8 +631,8 @@ impl Engine {
             .check_plan(distribution::distribute(plan, &*running.site.schema, options).map_err(from_datafusion_error)?)
     }
 
-    /// Builds the plan to execute: joins can be cancelled, nodes that copy values get small batches, and sorts and
-    /// aggregates can spill.
+    /// Builds the plan to execute: joins can be cancelled, nodes that copy values get small batches, sorts and
+    /// aggregates can spill, and unions keep the order of their branches.
     async fn executable_plan(
         &self,
         running: &RunningQuery,
@@ -642,7 +642,9 @@ impl Engine {
         let plan = split_batches::insert_split_nodes(self.physical_plan(running, logical, options).await?)
             .map_err(from_datafusion_error)?;
         let plan = make_joins_cancellable(plan).map_err(from_datafusion_error)?;
-        spill::enable_spilling(plan, &running.site).map_err(from_datafusion_error)
+        spill::enable_spilling(plan, &running.site)
+            .and_then(unions::keep_order_of_branches)
+            .map_err(from_datafusion_error)
     }
 
     async fn execute(

@@ -21,5 +21,6 @@ pub mod site;
 pub mod spill;
 pub mod split_batches;
 pub mod system;
+pub mod unions;
 mod window_rows;
 pub mod yields;

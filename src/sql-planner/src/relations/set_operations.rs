@@ -50,8 +50,13 @@ impl Planner<'_> {
         let is_numbered = is_all && operator != SetOperator::Union;
         let mut inputs = Vec::new();
         for (query, side) in operands.iter().zip([LEFT, RIGHT]) {
-            let Derived { mut plan, mut columns, .. } = self.derived(query)?;
-            columns.truncate(ids.len());
+            let Derived { mut plan, mut columns, mut order } = self.derived(query)?;
+            let sort_columns = columns.split_off(ids.len());
+            // The branches of UNION ALL come in turn, each in its own order.
+            if is_all && operator == SetOperator::Union {
+                order.iter_mut().zip(sort_columns).for_each(|(key, value)| key.value = self.as_column(value));
+                plan = self.sorted(plan, &order)?;
+            }
             if is_numbered {
                 let partition = columns.iter().map(|column| self.as_column(column.clone())).collect();
                 let (numbered, number) =

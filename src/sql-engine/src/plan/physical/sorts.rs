@@ -14,6 +14,7 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, WindowExpr};
 use std::sync::Arc;
@@ -58,7 +59,7 @@ fn with_sorts(node: Arc<dyn ExecutionPlan>, is_order_read: bool) -> DfResult<Arc
     let reads_order = match window {
         // A window without keys, `OVER ()`, processes rows in input order, so that order matters.
         Some(_) => needed.is_none(),
-        None if node.is::<ProjectionExec>() || node.is::<FilterExec>() => is_order_read,
+        None if node.is::<ProjectionExec>() || node.is::<FilterExec>() || node.is::<UnionExec>() => is_order_read,
         None => node.is::<GlobalLimitExec>() || node.is::<LocalLimitExec>(),
     };
     with_new_inputs(node, &mut |input| {

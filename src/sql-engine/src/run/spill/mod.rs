@@ -169,6 +169,11 @@ impl StartedInputs {
 
 impl SpillExec {
     pub const NAME: &str = "SpillExec";
+
+    /// The node below, if this one reads the branches of its union in turn.
+    pub fn union_in_turn(&self) -> Option<&Arc<dyn ExecutionPlan>> {
+        matches!(self.position, Position::AboveUnion).then_some(&self.child)
+    }
 }
 
 impl DisplayAs for SpillExec {

@@ -1,0 +1,104 @@
+//! Returns the branches of a UNION ALL one after another, as PostgreSQL does. Queries such as
+//! `SELECT ... UNION ALL SELECT 'fallback' LIMIT 1` rely on that.
+//!
+//! DataFusion passes on the rows of whichever branch is ready. Here too all branches start at once, so that slow ones
+//! overlap, but each waits with its first rows until those before it have ended. The nodes are added on the router
+//! only; `distribution` keeps a union there if its order can be seen.
+
+use crate::plan::physical::inputs::with_children;
+use crate::run::gather::transform_local_nodes;
+use crate::run::spill::SpillExec;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::error::Result as DfResult;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::stream::{RecordBatchReceiverStream, RecordBatchStreamAdapter};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
+use futures::{StreamExt, stream};
+use std::fmt;
+use std::sync::Arc;
+
+/// Puts a `BranchesInTurnExec` above each local union, unless `spill` runs its branches in turn already.
+pub fn keep_order_of_branches(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
+    transform_local_nodes(plan, &mut |node| {
+        if node.is::<CoalescePartitionsExec>() && node.fetch().is_none() {
+            return Ok(Arc::new(BranchesInTurnExec { merge: node }));
+        }
+        let below = node.downcast_ref::<SpillExec>().and_then(SpillExec::union_in_turn);
+        match below.and_then(|below| below.downcast_ref::<BranchesInTurnExec>()) {
+            Some(added) => with_children(&node, vec![added.merge.clone()]),
+            None => Ok(node),
+        }
+    })
+}
+
+/// Reads the partitions in turn, instead of the node below, which would mix them.
+#[derive(Debug)]
+pub struct BranchesInTurnExec {
+    merge: Arc<dyn ExecutionPlan>,
+}
+
+impl BranchesInTurnExec {
+    pub const NAME: &str = "BranchesInTurnExec";
+}
+
+impl DisplayAs for BranchesInTurnExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(Self::NAME)
+    }
+}
+
+impl ExecutionPlan for BranchesInTurnExec {
+    fn name(&self) -> &str {
+        Self::NAME
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.merge.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.merge]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DfResult<TreeNodeRecursion>,
+    ) -> DfResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(Self { merge: children.pop().unwrap_or_else(|| self.merge.clone()) }))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
+        let Some(union) = self.merge.downcast_ref::<CoalescePartitionsExec>().map(CoalescePartitionsExec::input) else {
+            return self.merge.execute(partition, context);
+        };
+        let branches = 0..union.output_partitioning().partition_count();
+        let started: Vec<_> = branches.map(|branch| start(union.clone(), branch, context.clone())).collect();
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::iter(started).flatten())))
+    }
+}
+
+/// Runs a branch in a task of its own, which ends when the stream is dropped.
+fn start(union: Arc<dyn ExecutionPlan>, branch: usize, context: Arc<TaskContext>) -> SendableRecordBatchStream {
+    let mut builder = RecordBatchReceiverStream::builder(union.schema(), 1);
+    let output = builder.tx();
+    builder.spawn(async move {
+        let mut batches = union.execute(branch, context)?;
+        while let Some(batch) = batches.next().await {
+            let has_failed = batch.is_err();
+            if output.send(batch).await.is_err() || has_failed {
+                break;
+            }
+        }
+        Ok(())
+    });
+    builder.build()
+}

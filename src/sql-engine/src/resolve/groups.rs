@@ -63,18 +63,20 @@ pub(super) fn without_redundant_cast(expr: &Expr) -> &Expr {
 impl Resolver<'_> {
     pub fn group_keys(&mut self, keys: &mut [Expr]) -> Result<()> {
         let has_sets = keys.iter().any(is_set);
-        keys.iter_mut().try_for_each(|key| self.group_key(key, has_sets))
+        let outputs = self.levels.last().filter(|_| has_sets).map_or(&[][..], |level| &level.outputs);
+        let selected: Vec<Expr> = outputs.iter().map(|output| output.expr.clone()).collect();
+        keys.iter_mut().try_for_each(|key| self.group_key(key, has_sets, &selected))
     }
 
     /// Resolves a grouping key. An unqualified name is a table column before a result column, and a number is a
-    /// position in the result.
-    fn group_key(&mut self, key: &mut Expr, has_sets: bool) -> Result<()> {
+    /// position in the result. With grouping sets, `selected` is the select list before any key has changed it.
+    fn group_key(&mut self, key: &mut Expr, has_sets: bool, selected: &[Expr]) -> Result<()> {
         strip_parentheses(key);
         let position = match key {
             Expr::GroupingSets(sets) | Expr::Rollup(sets) | Expr::Cube(sets) => {
-                return sets.iter_mut().flatten().try_for_each(|key| self.group_key(key, has_sets));
+                return sets.iter_mut().flatten().try_for_each(|key| self.group_key(key, has_sets, selected));
             }
-            Expr::Tuple(keys) => return keys.iter_mut().try_for_each(|key| self.group_key(key, has_sets)),
+            Expr::Tuple(keys) => return keys.iter_mut().try_for_each(|key| self.group_key(key, has_sets, selected)),
             Expr::Identifier(name) => {
                 let (name, level) = (fold_case(name).text, self.levels.last());
                 match level {
@@ -90,10 +92,11 @@ impl Resolver<'_> {
             return Ok(());
         }
         self.resolve_exprs(key)?;
-        // An expression that occurs in the select list means the first such column.
-        let outputs = self.levels.last().map_or(&[][..], |level| &level.outputs);
-        let is_key = |expr: &Expr| without_redundant_cast(as_written(expr)) == without_redundant_cast(key);
-        if let Some(at) = outputs.iter().position(|output| has_sets && is_key(&output.expr)) {
+        // An expression that occurs in the select list means the first such column. The stored query of a view has its
+        // wrappers already, and they tell its columns apart.
+        let is_key = |expr: &Expr| without_redundant_cast(expr) == without_redundant_cast(key);
+        let same = selected.iter().position(is_key);
+        if let Some(at) = same.or_else(|| selected.iter().position(|expr| is_key(as_written(expr)))) {
             self.disambiguate_key(at, has_sets);
             *key = self.clone_output_expr(at)?;
         }

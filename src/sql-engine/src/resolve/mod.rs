@@ -51,8 +51,8 @@ pub use outputs::Output;
 use outputs::OutputNaming;
 use scope::{Column, QueryLevel, Scope};
 use sql_cluster::Schema;
-use sql_syntax::parts::quoted;
-use sqlparser::ast::{Expr, OrderBy, OrderByKind, Query, SetExpr};
+use sql_syntax::parts::{self, quoted};
+use sqlparser::ast::{Expr, OrderBy, OrderByKind, Query, SelectItem, SetExpr};
 use std::collections::BTreeSet;
 use with::CteDefinition;
 
@@ -141,7 +141,13 @@ impl Resolver<'_> {
             body => {
                 let outputs = self.body(body, naming)?;
                 if let Some(order_by) = &mut query.order_by {
-                    self.resolve_set_order_by(order_by, &outputs)?;
+                    // The outer query inherits the order, and only a SELECT can give it the keys as columns.
+                    let needs_select = self.subquery_depth > 1 && has_computed_key(order_by);
+                    let table = needs_select.then(|| self.unique_table_name("__operands", &[]));
+                    self.resolve_set_order_by(order_by, &outputs, table.as_deref())?;
+                    if let Some(table) = table {
+                        wrap_in_select(body, &table, &outputs);
+                    }
                 }
                 outputs
             }
@@ -182,11 +188,15 @@ impl Resolver<'_> {
         }
     }
 
-    /// Resolves ORDER BY of a set operation, which may use only the columns of its result.
-    fn resolve_set_order_by(&mut self, order_by: &mut OrderBy, outputs: &[Output]) -> Result<()> {
+    /// Resolves ORDER BY of a set operation, which may use only the columns of its result. These are read from `table`,
+    /// if that is given.
+    fn resolve_set_order_by(&mut self, order_by: &mut OrderBy, outputs: &[Output], table: Option<&str>) -> Result<()> {
         let OrderByKind::Expressions(sorts) = &mut order_by.kind else { return Ok(()) };
-        let column =
-            |output: &Output| Column { name: output.name.clone(), expr: Expr::Identifier(quoted(&output.planned)) };
+        let reference = |output: &Output| match table {
+            Some(table) => parts::column(table, &output.planned),
+            None => Expr::Identifier(quoted(&output.planned)),
+        };
+        let column = |output: &Output| Column { name: output.name.clone(), expr: reference(output) };
         let scope = Scope { columns: outputs.iter().map(column).collect(), ..Scope::default() };
         let around = std::mem::replace(&mut self.levels, vec![QueryLevel::of(scope)]);
         for sort in sorts {
@@ -195,7 +205,7 @@ impl Resolver<'_> {
             match select::select_list_position(expr) {
                 Some(at) => {
                     let output = outputs.get(at).ok_or_else(|| select::no_such_position("ORDER BY", at))?;
-                    *expr = Expr::Identifier(quoted(&output.planned));
+                    *expr = reference(output);
                 }
                 None => self.resolve_exprs(expr).map_err(|error| match error.code {
                     Code::NoSuchColumn => error.with_hint(
@@ -208,6 +218,20 @@ impl Resolver<'_> {
         self.levels = around;
         Ok(())
     }
+}
+
+/// Whether an ORDER BY has anything but names and positions.
+fn has_computed_key(order_by: &OrderBy) -> bool {
+    let OrderByKind::Expressions(sorts) = &order_by.kind else { return false };
+    sorts.iter().any(|sort| !matches!(sort.expr, Expr::Identifier(_) | Expr::Value(_)))
+}
+
+/// Turns a resolved body into `SELECT its columns FROM (body) AS table`.
+fn wrap_in_select(body: &mut SetExpr, table: &str, outputs: &[Output]) {
+    let inner = parts::query(std::mem::replace(body, SetExpr::Values(outputs::empty_values())));
+    let items = outputs.iter().map(|output| SelectItem::UnnamedExpr(parts::column(table, &output.planned))).collect();
+    let from = vec![parts::without_joins(parts::derived_table(inner, parts::alias(table)))];
+    *body = *parts::select(items, from, None).body;
 }
 
 /// Removes redundant parentheses around the body of a query.

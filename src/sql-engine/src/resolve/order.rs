@@ -32,12 +32,15 @@ const POSITIONAL_WINDOW_FUNCTIONS: [&str; 4] = ["row_number", "lag", "lead", "nt
 
 /// Returns the sort columns of a resolved query. Keys that it does not output are added as hidden columns.
 pub fn sort_columns_of(query: &mut Query) -> Vec<SortColumn> {
+    if let (None, SetExpr::Query(parenthesized)) = (&query.order_by, &mut *query.body) {
+        return sort_columns_of(parenthesized);
+    }
     let Some(OrderByKind::Expressions(sorts)) = query.order_by.as_ref().map(|order_by| &order_by.kind) else {
         return Vec::new();
     };
     let mut found = Vec::with_capacity(sorts.len());
-    for (number, sort) in sorts.iter().enumerate() {
-        let name = match (&sort.expr, &mut *query.body) {
+    for (number, (key, options)) in sorts.iter().flat_map(fields_of_key).enumerate() {
+        let name = match (key, &mut *query.body) {
             (Expr::Identifier(name), _) => name.value.clone(),
             (expr, SetExpr::Select(select)) => {
                 let shown = select.projection.iter().find_map(|item| match item {
@@ -60,9 +63,20 @@ pub fn sort_columns_of(query: &mut Query) -> Vec<SortColumn> {
             }
             _ => break,
         };
-        found.push((name, sort.options));
+        found.push((name, options));
     }
     found
+}
+
+/// Splits a key such as `(a, b)`. As a column, that row would lose the marks by which enums and the like are ordered.
+fn fields_of_key(sort: &OrderByExpr) -> Vec<(&Expr, OrderByOptions)> {
+    match &sort.expr {
+        // NULLS FIRST and NULLS LAST concern the row itself, which is never NULL.
+        Expr::Tuple(fields) => {
+            fields.iter().map(|field| (field, OrderByOptions { nulls_first: None, ..sort.options })).collect()
+        }
+        key => vec![(key, sort.options)],
+    }
 }
 
 impl Relation {

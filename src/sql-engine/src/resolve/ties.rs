@@ -43,7 +43,7 @@ impl Resolver<'_> {
         let mut inner = Query { order_by: query.order_by.take(), ..parts::query((*query.body).clone()) };
         let keys = sort_columns_of(&mut inner);
         let has_all_keys = matches!(&inner.order_by,
-            Some(OrderBy { kind: OrderByKind::Expressions(sorts), .. }) if sorts.len() == keys.len());
+            Some(OrderBy { kind: OrderByKind::Expressions(sorts), .. }) if sorts.len() <= keys.len());
         if !has_all_keys {
             let error = Error::new(Code::Unsupported, "FETCH ... WITH TIES is not supported with this ORDER BY");
             return Err(error.with_hint("order by columns of the result"));

@@ -115,7 +115,7 @@ impl Resolver<'_> {
         }
         let has_more = with.is_some() || order_by.is_some() || limit_clause.is_some() || fetch.is_some();
         if let Some(order_by) = order_by {
-            self.resolve_set_order_by(order_by, &outputs)?;
+            self.resolve_set_order_by(order_by, &outputs, None)?;
         }
         self.operands = operands;
         self.ctes.truncate(known);

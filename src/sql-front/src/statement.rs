@@ -148,6 +148,18 @@ pub struct Insert {
     pub returning: Option<Vec<SelectItem>>,
 }
 
+impl Insert {
+    /// Whether some row may lack a value for the column at this position, given the target `columns`.
+    pub(crate) fn may_take_default(&self, columns: &[usize], position: usize) -> bool {
+        let is_given = |place: usize| match &self.source {
+            InsertSource::Values(rows) => rows.iter().all(|row| row.get(place).is_some_and(Option::is_some)),
+            InsertSource::Query(_) => self.columns.is_some() && !self.default_positions.contains(&place),
+            InsertSource::Defaults => false,
+        };
+        !columns.iter().position(|column| *column == position).is_some_and(is_given)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub enum InsertSource {
     /// Rows of equal length; None stands for DEFAULT.

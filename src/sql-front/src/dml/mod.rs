@@ -14,7 +14,8 @@
 //! All rows are collected before the first is written, so a statement never sees its own changes. RETURNING is also
 //! computed before the write, so an error in it changes nothing.
 //!
-//! `exec::triggers` runs the statements that fire triggers, with the rows that `whole_rows` computes.
+//! `exec::triggers` runs the statements that fire triggers, with the rows that `whole_rows` computes. It also runs
+//! those whose VOLATILE functions must see their changes (`row_by_row`).
 
 mod arbiter;
 mod attempts;
@@ -34,6 +35,7 @@ mod parts;
 mod projection;
 mod retries;
 mod returning;
+mod row_by_row;
 mod select;
 mod values;
 mod whole_rows;
@@ -52,6 +54,7 @@ pub(super) use parts::{ChangedKeys, PendingWrites};
 pub(super) use projection::RowFrame;
 pub(super) use retries::Retries;
 pub(super) use returning::Returning;
+pub(super) use row_by_row::{LateInputs, RowByRow};
 pub(super) use select::{TargetRowsQuery, keep_first_of_each, query_of};
 pub(super) use whole_rows::{ConflictAction, EvaluatedInsert, LockedRows, TargetRow, change_between};
 

@@ -12,7 +12,7 @@
 use super::Execution;
 use super::compound::tables_of;
 use super::row_arrays::RowArrays;
-use crate::dml::{DmlExecution, DmlResult, Retries, RowCheck, TargetRowsQuery};
+use crate::dml::{DmlExecution, DmlResult, Retries, RowByRow, RowCheck, TargetRowsQuery};
 use crate::names::Relation;
 use crate::statement::Statement;
 use crate::triggered::fires_triggers;
@@ -57,6 +57,10 @@ impl Execution<'_> {
 
     /// Executes an INSERT, UPDATE or DELETE.
     pub(super) async fn run_change(&self, statement: &Statement, check: RowCheck<'_>) -> Result<DmlResult> {
+        let split = RowByRow::of(statement, &self.dml_execution(statement), &*self.cluster.schema()).map(Box::new);
+        if let Some(split) = split {
+            return self.run_row_by_row(&split, check).await;
+        }
         if fires_triggers(statement, &*self.cluster.schema()) {
             return self.run_change_with_triggers(statement, check).await;
         }

@@ -12,6 +12,7 @@ use crate::expand::first_row::limit_to_first_row;
 use crate::expand::function_tables::result_columns;
 use crate::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
 use crate::expand::overloads::{self, CallSite};
+use crate::expand::table_use::TableUse;
 use crate::expand::type_of;
 use crate::expand::{cast_calls, row_arguments, row_outputs, views};
 use crate::parse::name_scope::may_name_catalog_namesake;
@@ -33,6 +34,7 @@ use sql_syntax::variadic::variadic_array;
 use sql_syntax::walk::{self, RewritingVisitor};
 use sql_syntax::{PUBLIC_SCHEMA, fold_case, literal};
 use sqlparser::ast::{Expr, ObjectNamePart, Query, Select, SelectItem, SetExpr, TableAliasColumnDef, TableFactor};
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -170,6 +172,30 @@ pub(crate) struct CalledFunction {
     pub in_from: bool,
 }
 
+/// The functions that a query calls and that may write.
+fn volatile_calls(query: &mut Query, schema: &dyn Schema) -> Result<Vec<PrivilegeTarget>> {
+    struct Finder<'a>(&'a dyn Schema, Vec<Arc<Routine>>);
+    impl RewritingVisitor for Finder<'_> {
+        fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            self.1.extend(WrittenCall::of_expr(expr, self.0).into_iter().flat_map(|call| call.functions));
+            Ok(())
+        }
+
+        fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+            self.1.extend(WrittenCall::of_table(factor, self.0).into_iter().flat_map(|call| call.functions));
+            Ok(())
+        }
+    }
+    let mut finder = Finder(schema, Vec::new());
+    if schema.has_routines() {
+        walk::change(query, &mut finder)?;
+    }
+    // An inlined function writes only through another one.
+    let calls_others = |it: &Routine| it.needs.iter().any(|need| matches!(need.on, PrivilegeTarget::Routine(_)));
+    let writers = finder.1.iter().filter(|it| it.is_volatile() && (it.is_interpreted || calls_others(it)));
+    Ok(writers.map(|function| PrivilegeTarget::Routine(function.name.clone())).collect())
+}
+
 /// Fails for a call that the parser qualified as user-defined but that matches no function.
 fn check_name(expr: &Expr) -> Result<()> {
     let Expr::Function(call) = expr else { return Ok(()) };
@@ -195,6 +221,10 @@ struct Expansion<'a> {
     has_type_of: bool,
     /// Whether the statement has a WITH RECURSIVE so far. A correlated LIMIT cannot be planned there.
     has_recursion: bool,
+    /// The functions of the current outermost query that may write.
+    volatile_calls: Vec<PrivilegeTarget>,
+    /// The tables that they may write, once that is needed.
+    written: OnceCell<BTreeSet<String>>,
 }
 
 impl RewritingVisitor for Expansion<'_> {
@@ -202,6 +232,7 @@ impl RewritingVisitor for Expansion<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         if (self.depth, self.query_depth) == (0, 0) {
             overloads::choose(query, self.site, self.schema, self.budget)?;
+            (self.volatile_calls, self.written) = (volatile_calls(query, self.schema)?, OnceCell::new());
         }
         self.has_recursion |= query.with.as_ref().is_some_and(|with| with.recursive);
         self.query_depth += 1;
@@ -309,7 +340,19 @@ impl RewritingVisitor for Expansion<'_> {
 
 impl<'a> Expansion<'a> {
     fn new(site: CallSite<'a>, schema: &'a dyn Schema, budget: &'a mut ExpansionBudget) -> Self {
-        Self { site, schema, budget, depth: 0, query_depth: 0, has_type_of: false, has_recursion: false }
+        let (volatile_calls, written) = (Vec::new(), OnceCell::new());
+        let (has_type_of, has_recursion) = (false, false);
+        Self { site, schema, budget, depth: 0, query_depth: 0, has_type_of, has_recursion, volatile_calls, written }
+    }
+
+    /// Whether a VOLATILE function reads a table that the query's functions may write. It must see these rows, and
+    /// inlined it would have the query's snapshot.
+    fn reads_written_table(&self, function: &Routine) -> bool {
+        if self.volatile_calls.is_empty() || !function.is_volatile() || function.needs.is_empty() {
+            return false;
+        }
+        let written = self.written.get_or_init(|| TableUse::of(self.volatile_calls.clone(), self.schema).writes);
+        !written.is_empty() && !TableUse::of_routine(&function.name, self.schema).reads.is_disjoint(written)
     }
 
     /// Handles an expression that calls no user-defined function.
@@ -387,6 +430,9 @@ impl<'a> Expansion<'a> {
         // An interpreted function runs as the caller of the query that it ends up in, and not as this function's owner.
         let is_interpreted = |name: &str| schema.routine(name).is_some_and(|called| called.is_interpreted);
         if function.is_interpreted || function.as_owner && reaches_routine(&function.needs, schema, &is_interpreted) {
+            return Ok(None);
+        }
+        if self.reads_written_table(function) {
             return Ok(None);
         }
         if self.depth >= CALL_DEPTH_MAX {

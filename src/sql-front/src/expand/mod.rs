@@ -17,6 +17,7 @@ pub(super) mod probe;
 pub(super) mod row_arguments;
 mod row_outputs;
 mod strict;
+pub(super) mod table_use;
 pub(super) mod type_of;
 pub(super) mod variables;
 pub(super) mod views;

@@ -112,19 +112,17 @@ fn check_target(table: &Table) -> Result<()> {
 
 /// Whether an INSERT into these columns may need a default that runs as a query.
 fn takes_queried_default(insert: &Insert, table: &Table, columns: &[usize]) -> bool {
-    let is_given = |place: usize| match &insert.source {
-        InsertSource::Values(rows) => rows.iter().all(|row| row.get(place).is_some_and(Option::is_some)),
-        InsertSource::Query(_) => insert.columns.is_some() && !insert.default_positions.contains(&place),
-        InsertSource::Defaults => false,
-    };
     let mut queried = (0..table.columns.len()).filter(|at| table.columns[*at].queried_default().is_some());
-    queried.any(|at| !columns.iter().position(|column| *column == at).is_some_and(is_given))
+    queried.any(|at| insert.may_take_default(columns, at))
 }
 
 impl Compiler<'_> {
     fn action(&self, statement: &Statement) -> Result<Action> {
         match statement {
             _ if fires_triggers(statement, &**self.schema) => Err(unsupported("it fires triggers")),
+            _ if dml::RowByRow::of(statement, self.dml, &**self.schema).is_some() => {
+                Err(unsupported("a VOLATILE function must see the rows that it writes"))
+            }
             Statement::Query(query) => {
                 let mut query = query.clone();
                 substitute(&mut query, self.dml.params);

@@ -16,6 +16,7 @@ mod insert;
 mod locks;
 mod queue;
 mod reads;
+mod row_by_row;
 mod statements;
 mod truncate;
 

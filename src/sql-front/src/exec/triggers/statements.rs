@@ -46,9 +46,7 @@ impl Firing<'_> {
     /// Runs one statement, or the actions of a MERGE, up to the AFTER triggers. `computed` has an item for each.
     pub async fn run_changes(&mut self, statements: &[Statement], computed: Vec<ComputedChange>) -> Result<DmlResult> {
         let (execution, triggers) = (self.execution, self.triggers_of(statements, &computed));
-        for of_event in &triggers.0 {
-            self.begin_event(of_event).await?;
-        }
+        self.begin_events(&triggers).await?;
         let mut returned = None;
         self.count = 0;
         for (statement, change) in statements.iter().zip(computed) {
@@ -72,13 +70,24 @@ impl Firing<'_> {
                 }
             }
         }
-        for of_event in triggers.0.iter().rev() {
-            self.queue.end_event(of_event);
-        }
+        self.end_events(&triggers);
         Ok(DmlResult { count: self.count, returned })
     }
 
-    fn triggers_of(&self, statements: &[Statement], computed: &[ComputedChange]) -> StatementTriggers {
+    pub async fn begin_events(&mut self, triggers: &StatementTriggers) -> Result<()> {
+        for of_event in &triggers.0 {
+            self.begin_event(of_event).await?;
+        }
+        Ok(())
+    }
+
+    pub fn end_events(&mut self, triggers: &StatementTriggers) {
+        for of_event in triggers.0.iter().rev() {
+            self.queue.end_event(of_event);
+        }
+    }
+
+    pub fn triggers_of(&self, statements: &[Statement], computed: &[ComputedChange]) -> StatementTriggers {
         let mut events: Vec<TableEvent> = Vec::new();
         for (statement, change) in statements.iter().zip(computed) {
             for event in own_events(statement, change.table()) {
@@ -93,7 +102,7 @@ impl Firing<'_> {
         StatementTriggers(events.iter().map(|event| EventTriggers::new(event, &*schema)).collect())
     }
 
-    async fn change_existing_rows(
+    pub async fn change_existing_rows(
         &mut self,
         dml: &DmlExecution<'_>,
         triggers: &StatementTriggers,

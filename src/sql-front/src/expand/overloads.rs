@@ -16,7 +16,7 @@ use crate::params::substitute;
 use crate::statement::traversal::walk_whole_statement;
 use crate::statement::{Call, Statement};
 use model::error::closest_name;
-use model::routine::{Routine, RoutineKind};
+use model::routine::{Parameter, Routine, RoutineKind};
 use model::{Code, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights, Value, View, sqlstate};
 use postgres::types::Type;
 use sql_cluster::Schema;
@@ -69,6 +69,16 @@ impl Candidate {
     fn collects_arguments(&self) -> bool {
         matches!(self.sources.last(), Some(Source::Elements(_)))
     }
+}
+
+/// Returns the parameter of the argument at this position, if it has the same row type in all candidates.
+pub(super) fn common_row_parameter(candidates: &[Candidate], at: usize) -> Option<&Parameter> {
+    let mut parameters = candidates.iter().map(|candidate| {
+        let place = candidate.sources.iter().position(|source| *source == Source::Argument(at))?;
+        passed_parameters(&candidate.routine).get(place).copied()
+    });
+    let first = parameters.next()?.filter(|first| first.row_type.is_some())?;
+    parameters.all(|other| other.is_some_and(|other| other.row_type == first.row_type)).then_some(first)
 }
 
 fn type_of(ty: ColumnType) -> Type {

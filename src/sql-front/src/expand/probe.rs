@@ -12,8 +12,8 @@ use crate::expand::arguments::Arguments;
 use crate::expand::calls::{TableCall, WrittenCall, marked, with_mark};
 use crate::expand::function::{ExpansionBudget, cast};
 use crate::expand::function_tables::shown_columns;
-use crate::expand::overloads::{self, candidates};
-use crate::expand::{type_of, views};
+use crate::expand::overloads::{self, candidates, common_row_parameter};
+use crate::expand::{row_arguments, type_of, views};
 use model::routine::Returns;
 use model::{Code, Error, Result, Value};
 use postgres::types::Type;
@@ -103,7 +103,17 @@ struct StandIns<'a> {
 
 impl StandIns<'_> {
     fn next_stand_in(&mut self, call: &WrittenCall<'_>) -> Result<Expr> {
-        let arguments = Arguments::of_function(call.arguments)?.values.into_iter().cloned().collect();
+        let written = Arguments::of_function(call.arguments)?;
+        let mut arguments: Vec<Expr> = written.values.iter().copied().cloned().collect();
+        if call.functions.iter().any(|function| function.has_row_parameters()) {
+            // A whole row is no value, so it is passed as in the call itself.
+            let candidates = candidates(&call.functions, &written)?;
+            for (at, argument) in arguments.iter_mut().enumerate() {
+                if let Some(parameter) = common_row_parameter(&candidates, at) {
+                    *argument = row_arguments::lower(argument.clone(), parameter, self.schema)?;
+                }
+            }
+        }
         self.count += 1;
         Ok(stand_in(call.sql_name(), self.count - 1, arguments))
     }

@@ -1,7 +1,7 @@
 //! Parses ALTER TABLE and ALTER INDEX.
 
 use crate::parse::StatementParser;
-use crate::parse::ddl::calls::resolve_calls;
+use crate::parse::ddl::calls::{resolve_calls, with_plain_operators};
 use crate::parse::ddl::column::column_draft;
 use crate::parse::ddl::constraint::stored_key_name;
 use crate::parse::ddl::options::{TableOptions, table_options};
@@ -207,6 +207,7 @@ fn alter_column(
         }
         AlterColumnOperation::DropDefault => TableAlterationDraft::DropDefault { column },
         AlterColumnOperation::SetDataType { data_type, using, .. } => {
+            let using = using.as_ref().map(with_plain_operators).transpose()?;
             TableAlterationDraft::SetType { column, to: source.declared_type(&data_type)?, using, actions_before }
         }
         other => {

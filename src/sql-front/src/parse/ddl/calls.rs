@@ -1,4 +1,4 @@
-//! Looks up the functions that the expressions of a table's definition call in the search path.
+//! Looks up the functions that the expressions of a table's definition call in the search path, and their operators.
 
 use crate::parse::StatementParser;
 use crate::parse::clauses::CallScope;
@@ -6,20 +6,35 @@ use crate::parse::name_scope::{NameKind, NameScope};
 use crate::parse::shadowing::is_built_in_since_format_17;
 use crate::program::user_calls::is_user_call;
 use model::Result;
+use sql_syntax::operators::replace_named_operator;
 use sql_syntax::parts::quoted;
 use sql_syntax::walk::{self, RewritingVisitor};
 use sql_syntax::{PUBLIC_SCHEMA, fold_case};
 use sqlparser::ast::{Expr, Ident, ObjectName, ObjectNamePart};
 
-/// Returns a copy of an expression in which the functions of other schemas than `public` have their stored names.
+/// Returns a copy of an expression in which the functions of other schemas than `public` have their stored names,
+/// and `OPERATOR(+)` is the plain operator.
 ///
 /// Errors: those of `NameScope::qualified`.
 pub(super) fn resolve_calls(source: &StatementParser, expr: &Expr) -> Result<Expr> {
-    let mut expr = expr.clone();
+    let mut expr = with_plain_operators(expr)?;
     if let Some(names) = source.calls.names {
         walk::change(&mut expr, &mut Resolver { names, calls: &source.calls })?;
     }
     Ok(expr)
+}
+
+/// Returns a copy of an expression with `a + b` for `a OPERATOR(+) b`, as in a query.
+pub(super) fn with_plain_operators(expr: &Expr) -> Result<Expr> {
+    struct NamedOperators;
+    impl RewritingVisitor for NamedOperators {
+        fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            replace_named_operator(expr);
+            Ok(())
+        }
+    }
+    let mut expr = expr.clone();
+    walk::change(&mut expr, &mut NamedOperators).map(|()| expr)
 }
 
 struct Resolver<'n, 's> {

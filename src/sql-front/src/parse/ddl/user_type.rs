@@ -1,6 +1,7 @@
 //! Parses CREATE, ALTER and DROP of enums and domains.
 
 use crate::parse::access::parse_role;
+use crate::parse::ddl::calls::with_plain_operators;
 use crate::parse::ddl::column::compile_default;
 use crate::parse::ddl::{check_text, default_check_constraint_name, finish_multi_action_statement};
 use crate::parse::name_scope::NameKind;
@@ -170,6 +171,7 @@ fn ends_in_bare_not_null(source: &StatementParser) -> bool {
 }
 
 fn set_default(source: &StatementParser, domain: &mut Domain, value: &Expr) -> Result<()> {
+    let value = &with_plain_operators(value)?;
     (domain.default, domain.generated) =
         match compile_default(value, domain.ty, AllowedSteps::Sql(source.rules))?.rounded(domain.spelling)? {
             DefaultDraft::Constant(value) => (Some(value).filter(|value| !value.is_null()), None),
@@ -187,7 +189,7 @@ fn add_check(source: &StatementParser, domain: &mut Domain, name: Option<String>
     source
         .reject_if(domain.checks.len() >= CHECKS_MAX, &format!("a domain with more than {CHECKS_MAX} constraints"))?;
     let program = check_text::compile(
-        &check.expr,
+        &with_plain_operators(&check.expr)?,
         &domain.name,
         &[(VALUE_NAME.to_owned(), 0, domain.ty)],
         AllowedSteps::Sql(source.rules),

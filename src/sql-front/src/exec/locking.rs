@@ -1,11 +1,10 @@
-//! Runs locking clauses on a worker thread: in a query, in its subqueries, and those that a transaction implies.
+//! Runs locking clauses on a worker thread: those of a query, and those that a transaction implies.
 
 use super::recheck::{literal_table, replace_table};
 use super::{Execution, Executor, TypedRows};
 use crate::expand::inlining::reaches_routine;
-use crate::expand::views::referenced_relations;
 use crate::locking::{
-    Claim, FirstLocking, Locking, LockingQuery, LockingText, ReplaceWithRows, Step, StripLocks, fixed_keys,
+    Claim, Locking, LockingQuery, LockingSubquery, LockingText, ReplaceQuery, Step, StripLocks, fixed_keys,
     may_have_locks, row_count,
 };
 use crate::names::NameResolver;
@@ -13,9 +12,8 @@ use crate::parse::Parsed;
 use crate::parse::shadowing;
 use crate::rights::required_rights;
 use crate::routine::typed::walk_whole_statement;
-use crate::statement::{Delete, Part, Statement, Update};
+use crate::statement::Statement;
 use crate::triggered::fires_triggers;
-use futures::future::BoxFuture;
 use model::{Code, Error, LockMode, LockWait, PrivilegeTarget, RequiredRights, Result, Rights, Value, text};
 use sql_cluster::{LockRequest, Schema};
 use sql_syntax::literal;
@@ -91,43 +89,6 @@ impl Execution<'_> {
     fn locking_query(&self, query: &Query) -> Result<LockingQuery> {
         let names = NameResolver { schema: &*self.cluster.schema(), text: self.text };
         LockingQuery::new(query, names, &*self.executor.engine)
-    }
-
-    /// Runs the locking subqueries of a statement, and returns it with their rows in their places. Returns None if it
-    /// has no locking clause. A query keeps its own clauses.
-    pub(super) fn run_locking_subqueries<'s>(
-        &'s self,
-        statement: &'s Statement,
-    ) -> BoxFuture<'s, Result<Option<Statement>>> {
-        Box::pin(async move {
-            if !may_have_locks(self.text) {
-                return Ok(None);
-            }
-            let mut statement = statement.clone();
-            let own = if let Statement::Query(query) = &mut statement {
-                std::mem::take(&mut query.locks)
-            } else {
-                Vec::new()
-            };
-            while let Some(query) = first_locking_subquery(&mut statement)? {
-                let inner = Statement::Query(Box::new(query.clone()));
-                let _indivisible = self.context.call.count_if_indivisible(&inner);
-                let Statement::Query(inner) = self.run_locking_subqueries(&inner).await?.unwrap_or(inner) else {
-                    return Err(Error::internal("a subquery is not a query"));
-                };
-                let (rows, types) = self.run_locking_query(&inner).await.map_err(|error| match error.code {
-                    Code::NoSuchColumn | Code::NoSuchTable if error.hint.is_none() => {
-                        error.with_hint("a subquery with a locking clause cannot refer to the outer query")
-                    }
-                    _ => error,
-                })?;
-                walk_whole_statement(&mut statement, &mut ReplaceWithRows::new(query, &rows, &types)?)?;
-            }
-            if let Statement::Query(query) = &mut statement {
-                query.locks = own;
-            }
-            Ok(Some(statement))
-        })
     }
 
     /// Runs a query that has locking clauses, and none in its subqueries.
@@ -245,38 +206,19 @@ impl Execution<'_> {
         if !may_have_locks(self.text) {
             return Ok(None);
         }
-        let (mut statement, mut stripped, mut lines) = (statement.clone(), StripLocks::default(), Vec::new());
-        walk_whole_statement(&mut statement, &mut stripped)?;
-        for query in &stripped.0 {
-            for target in self.locking_query(query)?.targets.iter() {
+        let (mut statement, mut has_locks, mut lines) = (statement.clone(), false, Vec::new());
+        while let Some(found) = LockingSubquery::first_of(&statement)? {
+            for target in self.locking_query(&found.standalone(found.query.clone())?.0)?.targets.iter() {
                 lines.push(format!(
                     "locks rows of \"{}\" {}, in the order of the query",
                     target.qualifier,
                     target.mode.name()
                 ));
             }
+            let unlocked = Query { locks: Vec::new(), ..found.query.clone() };
+            walk_whole_statement(&mut statement, &mut ReplaceQuery(Some((found.query, unlocked))))?;
+            has_locks = true;
         }
-        Ok((!stripped.0.is_empty()).then_some((statement, lines)))
-    }
-}
-
-/// Errors: `Unsupported` if the subquery cannot run by itself, because it reads a WITH query from outside.
-fn first_locking_subquery(statement: &mut Statement) -> Result<Option<Query>> {
-    let mut first = FirstLocking::default();
-    let parts: &[Part] = if let Statement::Compound(compound) = &*statement { &compound.parts } else { &[] };
-    first.ctes.extend(parts.iter().filter_map(Part::name));
-    for part in parts.iter().map(|part| &part.statement).chain([&*statement]) {
-        if let Statement::Update(Update { with, .. }) | Statement::Delete(Delete { with, .. }) = part {
-            first.add_ctes(with.as_ref());
-        }
-    }
-    walk_whole_statement(statement, &mut first)?;
-    let Some(query) = first.query else { return Ok(None) };
-    match referenced_relations(&query)?.intersection(&first.ctes).next() {
-        None => Ok(Some(query)),
-        Some(name) => {
-            let message = format!("a subquery with a locking clause cannot use the name of the WITH query \"{name}\"");
-            Err(Error::new(Code::Unsupported, message).with_hint("move the WITH query into the subquery, or rename it"))
-        }
+        Ok(has_locks.then_some((statement, lines)))
     }
 }

@@ -9,6 +9,7 @@ mod compound;
 mod database;
 pub(crate) mod explain;
 mod locking;
+mod locking_subqueries;
 mod no_effect;
 mod numbered_columns;
 mod own_transaction;

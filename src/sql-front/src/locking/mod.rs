@@ -7,7 +7,9 @@
 
 mod claim;
 mod keys;
+mod lateral;
 mod machine;
+mod outer_with;
 mod rechecks;
 mod rewrite;
 mod subquery;
@@ -16,10 +18,12 @@ mod text;
 
 pub use claim::Claim;
 pub(super) use keys::fixed_keys;
+pub(super) use lateral::LockingLateral;
 pub use machine::{Locking, Step};
+pub(super) use outer_with::LockingSubquery;
 pub(super) use rewrite::{LockingQuery, row_count, table_references};
 pub use sql_syntax::locks::may_have_locks;
-pub(super) use subquery::{FirstLocking, ReplaceWithRows, StripLocks};
+pub(super) use subquery::{ReplaceQuery, ReplaceWithRows, StripLocks};
 pub use targets::Target;
 pub(super) use targets::locked_tables;
 pub use text::LockingText;

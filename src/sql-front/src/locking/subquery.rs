@@ -4,32 +4,20 @@ use crate::parse::template::parse_query_template;
 use model::msgpack::Reader;
 use model::{ColumnType, Error, Result, Value};
 use sql_cluster::result::{ResultType, RowSet};
+use sql_syntax::literal;
 use sql_syntax::parts::quoted;
 use sql_syntax::types::data_type_of;
 use sql_syntax::walk::RewritingVisitor;
-use sql_syntax::{fold_case, literal};
-use sqlparser::ast::{CastKind, Expr, Query, SelectItem, SetExpr, TableFactor, With};
-use std::collections::BTreeSet;
+use sqlparser::ast::{CastKind, Expr, Query, SelectItem, SetExpr, Spanned, TableFactor};
 
-/// Finds the first query with a locking clause, and the names of the WITH queries that it might see.
-#[derive(Default)]
-pub(crate) struct FirstLocking {
-    pub query: Option<Query>,
-    pub ctes: BTreeSet<String>,
-}
+/// Replaces a query with another. The pair is None from then on.
+pub(crate) struct ReplaceQuery(pub Option<(Query, Query)>);
 
-impl FirstLocking {
-    pub fn add_ctes(&mut self, with: Option<&With>) {
-        self.ctes.extend(with.iter().flat_map(|with| &with.cte_tables).map(|cte| fold_case(&cte.alias.name).text));
-    }
-}
-
-impl RewritingVisitor for FirstLocking {
+impl RewritingVisitor for ReplaceQuery {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
-        match self.query {
-            Some(_) => {}
-            None if query.locks.is_empty() => self.add_ctes(query.with.as_ref()),
-            None => self.query = Some(query.clone()),
+        // Equal queries in other places may read other WITH queries, or other random values.
+        if let Some((_, new)) = self.0.take_if(|(old, _)| old == query && old.span() == query.span()) {
+            *query = new;
         }
         Ok(())
     }
@@ -75,6 +63,14 @@ impl<'s> ReplaceWithRows<'s> {
             nulls.iter().map(|null| Ok(typed(&reader.value()?, null))).collect()
         };
         Ok(Self { query: Some(query), set, rows: (0..set.count).map(row).collect::<Result<_>>()?, nulls, casts })
+    }
+
+    /// Returns the rows as expressions of their types, and a row of NULLs.
+    pub fn into_literals(self) -> Result<(Vec<Vec<Expr>>, Vec<Expr>)> {
+        let typed = |row: Vec<Expr>| -> Result<Vec<Expr>> {
+            row.into_iter().zip(&self.casts).map(|(value, ty)| cast_to(value, *ty)).collect()
+        };
+        Ok((self.rows.into_iter().map(typed).collect::<Result<_>>()?, typed(self.nulls)?))
     }
 
     fn take_if_same(&mut self, query: &Query) -> bool {

@@ -89,7 +89,7 @@ WITHOUT_QUERY = [
     "t := CASE counted(2) WHEN counted(1) THEN counted(1 / (k - 7)) WHEN 2 THEN counted(3) END",
     "FOR i IN 1..3 LOOP t := t || counted(i) || coalesce(strictly(nullif(i, 2)), 0); END LOOP",
     "t := in_tokyo(at) || ' ' || at",
-    "t := fib(15) + either(true, k, 0) + halved(k + 1)",
+    "t := halved(k + 1) + fib(15) + either(true, k, 0)",
     "t := counted((random() * 0)::int + 1) + counted(2)",
     "SELECT n / 3 INTO t; t := t || FOUND",
     "PERFORM third(n); GET DIAGNOSTICS k = ROW_COUNT; t := k",

@@ -1,12 +1,12 @@
 //! Returns the branches of a UNION ALL one after another, as PostgreSQL does. Queries such as
 //! `SELECT ... UNION ALL SELECT 'fallback' LIMIT 1` rely on that.
 //!
-//! DataFusion passes on the rows of whichever branch is ready. Here too all branches start at once, so that slow ones
-//! overlap, but each waits with its first rows until those before it have ended. The nodes are added on the router
-//! only; `distribution` keeps a union there if its order can be seen.
+//! DataFusion passes on the rows of whichever branch is ready. Here too all branches start at once if they read from
+//! storages, so that their waits overlap, but each holds its first rows until those before it have ended. The nodes are
+//! added on the router only; `distribution` keeps a union there if its order can be seen.
 
 use crate::plan::physical::inputs::with_children;
-use crate::run::gather::transform_local_nodes;
+use crate::run::gather::{GatherExec, transform_local_nodes};
 use crate::run::spill::SpillExec;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result as DfResult;
@@ -15,7 +15,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::stream::{RecordBatchReceiverStream, RecordBatchStreamAdapter};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use std::fmt;
 use std::sync::Arc;
 
@@ -81,9 +81,19 @@ impl ExecutionPlan for BranchesInTurnExec {
             return self.merge.execute(partition, context);
         };
         let branches = 0..union.output_partitioning().partition_count();
+        // Branches that only compute have no wait to overlap, and their first rows would all take memory at once.
+        if !reads_from_storages(union) {
+            let union = union.clone();
+            let rows = stream::iter(branches).map(move |branch| union.execute(branch, context.clone())).try_flatten();
+            return Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)));
+        }
         let started: Vec<_> = branches.map(|branch| start(union.clone(), branch, context.clone())).collect();
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::iter(started).flatten())))
     }
+}
+
+fn reads_from_storages(node: &Arc<dyn ExecutionPlan>) -> bool {
+    node.is::<GatherExec>() || node.children().into_iter().any(reads_from_storages)
 }
 
 /// Runs a branch in a task of its own, which ends when the stream is dropped.

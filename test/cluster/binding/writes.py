@@ -1,6 +1,7 @@
 """Binds the writes and the locking queries of test/sql, and compares their parameters, columns and privileges.
 
-Only PostgreSQL runs the files. Before each statement, the binder gets the tables that PostgreSQL has by then.
+Only PostgreSQL runs the files. Before each statement, the binder gets the tables that PostgreSQL has by then. It gets
+no functions, so a statement that calls one of its file is left out.
 """
 
 import re
@@ -13,6 +14,7 @@ from harness import ROOT, postgres, slt
 FILES = ROOT / "test" / "sql"
 BEGINNING = re.compile(r"[(\s]*(SELECT|WITH|INSERT|UPDATE|DELETE|MERGE)\b", re.IGNORECASE)
 WRITE_OR_LOCK = re.compile(r"\b(INSERT|UPDATE|DELETE|MERGE|FOR\s+(KEY\s+)?SHARE)\b", re.IGNORECASE)
+CREATED_FUNCTION = re.compile(r"CREATE (?:OR REPLACE )?(?:FUNCTION|AGGREGATE) (?:\w+\.)?(\w+)")
 SCHEMA = "binding_writes"
 ENUMS = f"""
     SELECT format('CREATE TYPE %I AS ENUM (%s)', typname,
@@ -39,14 +41,20 @@ def _definitions(reference):
     return [line for lines in [*reference.rows(ENUMS), *tables] for line in lines]
 
 
+def _calls_own_function(text, functions):
+    return any(name.lower() in functions for name in re.findall(r"(\w+)\(", text))
+
+
 def compare_file(comparison, path):
+    functions = {name.lower() for name in CREATED_FUNCTION.findall(path.read_text())}
     binder, reference, known = comparison.binder, comparison.reference, []
     reference.run(f"ROLLBACK; RESET ALL; DISCARD TEMP; DROP SCHEMA IF EXISTS {SCHEMA} CASCADE; CREATE SCHEMA {SCHEMA}")
     reference.run(f"GRANT USAGE ON SCHEMA {SCHEMA} TO PUBLIC; SET search_path = {SCHEMA}")
     for record in slt.parse(path, "postgresql"):
         # Finding the privileges takes a transaction of its own.
         is_idle = reference.libpq.transaction_status == TransactionStatus.IDLE
-        if is_idle and BEGINNING.match(record.sql) and WRITE_OR_LOCK.search(record.sql):
+        is_write_or_lock = BEGINNING.match(record.sql) and WRITE_OR_LOCK.search(record.sql)
+        if is_idle and is_write_or_lock and not _calls_own_function(record.sql, functions):
             if (definitions := _definitions(reference)) != known:
                 known = definitions
                 for line in ["DISCARD ALL", *definitions]:

@@ -7,11 +7,13 @@ mod bits;
 mod bytes;
 mod comparisons;
 pub(crate) mod datetime;
+mod domains;
 mod formatting;
 mod inet;
 mod json;
 mod numbers;
 mod patterns;
+mod sequences;
 mod strings;
 
 use crate::table::Table;
@@ -28,11 +30,13 @@ pub fn builtins() -> &'static Table {
         bytes::register(&mut table);
         comparisons::register(&mut table);
         datetime::register(&mut table);
+        domains::register(&mut table);
         formatting::register(&mut table);
         inet::register(&mut table);
         json::register(&mut table);
         numbers::register(&mut table);
         patterns::register(&mut table);
+        sequences::register(&mut table);
         strings::register(&mut table);
         table
     });

@@ -142,7 +142,7 @@ impl<'a> Binder<'a> {
     }
 
     fn new_column(&mut self, ty: Type) -> ColumnId {
-        self.columns.push(relation::Column { ty, is_used: false });
+        self.columns.push(relation::Column { ty, is_used: false, is_hidden: false });
         ColumnId(self.columns.len() - 1)
     }
 

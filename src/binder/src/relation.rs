@@ -34,6 +34,8 @@ pub struct Column {
     pub ty: Type,
     /// Whether the statement names this column of a FROM item, alone or with `*`.
     pub is_used: bool,
+    /// Whether `*` leaves it out.
+    pub(crate) is_hidden: bool,
 }
 
 #[derive(Debug)]

@@ -224,7 +224,8 @@ impl<'a> Binder<'a> {
 
     /// Expands `table.*`.
     pub(crate) fn star_of(&mut self, table: &ast::ObjectName) -> Result<Vec<Output>> {
-        self.columns_of(only_part(table)?)
+        let (level, item) = self.item(only_part(table)?)?;
+        self.outputs_of(level, self.shown(item.columns.iter()))
     }
 
     /// Binds `table.*` as one value.
@@ -234,8 +235,9 @@ impl<'a> Binder<'a> {
 
     /// A row that an outer join has not found is NULL, and no record of NULLs.
     fn row_of(&mut self, table: &Ident) -> Result<Expr> {
-        let record = self.columns_of(table).and_then(|fields| self.record(fields))?;
-        let (level, &FromItem { mark: Some(mark), .. }) = self.item(table)? else { return Ok(record) };
+        let (level, &FromItem { ref columns, mark, .. }) = self.item(table)?;
+        let record = self.outputs_of(level, columns.clone()).and_then(|fields| self.record(fields))?;
+        let Some(mark) = mark else { return Ok(record) };
         let ty = record.ty.clone();
         Ok(Expr::new(
             Operation::Case,
@@ -244,14 +246,13 @@ impl<'a> Binder<'a> {
         ))
     }
 
-    fn columns_of(&mut self, table: &Ident) -> Result<Vec<Output>> {
-        let (level, item) = self.item(table)?;
-        self.outputs_of(level, item.columns.clone())
+    fn shown<'c>(&self, columns: impl Iterator<Item = &'c NamedColumn>) -> Vec<NamedColumn> {
+        columns.filter(|column| !self.columns[column.id.0].is_hidden).cloned().collect()
     }
 
     /// Expands `*`.
     pub(crate) fn star(&mut self) -> Result<Vec<Output>> {
-        self.outputs_of(self.level_number(), exposed_columns(&self.level.items).cloned().collect())
+        self.outputs_of(self.level_number(), self.shown(exposed_columns(&self.level.items)))
     }
 
     fn outputs_of(&mut self, level: usize, columns: Vec<NamedColumn>) -> Result<Vec<Output>> {

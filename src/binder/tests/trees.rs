@@ -51,6 +51,11 @@ fn queries_have_these_trees() {
 }
 
 #[test]
+fn search_and_cycle_have_these_trees() {
+    goldenscript::run(&mut session(), "tests/trees/search_and_cycle").unwrap();
+}
+
+#[test]
 fn locking_clauses_have_these_trees() {
     goldenscript::run(&mut session(), "tests/trees/locks").unwrap();
 }

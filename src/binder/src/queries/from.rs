@@ -2,13 +2,30 @@
 
 use super::locking::{ItemKind, LockItem};
 use crate::errors::{at, invalid, malformed, refuse_present, unsupported};
+use crate::expressions::is_keyword;
 use crate::privileges::add_columns;
 use crate::relation::{JoinKind, Relation, Source};
 use crate::scope::{Clause, FromItem, KeyedColumns, exposed_columns, folded, idents};
 use crate::{Binder, TableDescription};
 use model::{Code, Error, Result, sqlstate};
-use sqlparser::ast::{self, Spanned, TableFactor};
+use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, Spanned, TableFactor};
 use std::sync::Arc;
+
+/// An item of FROM, or the target of a write, that begins with a name.
+pub enum NamedFactor<'a> {
+    Table { name: ast::ObjectName, alias: Option<&'a ast::TableAlias> },
+    Function { name: &'a ast::ObjectName, arguments: &'a [FunctionArg], has_ordinality: bool },
+}
+
+/// The name in `ONLY (name)`, which the parser takes for a call.
+fn enclosed_name(arguments: &[FunctionArg]) -> Option<ast::ObjectName> {
+    let [FunctionArg::Unnamed(FunctionArgExpr::Expr(only))] = arguments else { return None };
+    match only {
+        ast::Expr::Identifier(name) => Some(vec![name.clone()].into()),
+        ast::Expr::CompoundIdentifier(parts) => Some(parts.clone().into()),
+        _ => None,
+    }
+}
 
 /// Gives the first of `names` those of an alias.
 pub fn rename_columns<'n>(names: impl ExactSizeIterator<Item = &'n mut String>, alias: &ast::TableAlias) -> Result<()> {
@@ -51,38 +68,70 @@ impl<'a> Binder<'a> {
         Ok(Relation::Join { kind: JoinKind::Inner, left, right, condition: None })
     }
 
+    /// None for another kind of item, and for one with a clause of another dialect.
+    ///
+    /// Tables do not inherit, so ONLY changes nothing. The front end removes it, except before a parenthesis and after a
+    /// comma. The word is not reserved here, so it is a name where something has that name.
+    pub(crate) fn named_factor<'f>(&self, factor: &'f TableFactor) -> Result<Option<NamedFactor<'f>>> {
+        let TableFactor::Table {
+            name,
+            alias,
+            args,
+            with_ordinality,
+            with_hints,
+            version: None,
+            partitions,
+            json_path: None,
+            sample: None,
+            index_hints,
+        } = factor
+        else {
+            return Ok(None);
+        };
+        let (alias, is_only) = (alias.as_ref(), is_keyword(name, "only") && !with_ordinality);
+        Ok(Some(match (args, alias) {
+            _ if !(with_hints.is_empty() && partitions.is_empty() && index_hints.is_empty()) => return Ok(None),
+            (Some(ast::TableFunctionArgs { args, settings: None }), _) => match enclosed_name(args) {
+                Some(table) if is_only && self.catalog.routines(name)?.is_empty() => {
+                    NamedFactor::Table { name: table, alias }
+                }
+                _ => NamedFactor::Function { name, arguments: args, has_ordinality: *with_ordinality },
+            },
+            (None, Some(ast::TableAlias { explicit: false, name: table, columns, at: None }))
+                if is_only && columns.is_empty() && !self.is_relation("only") =>
+            {
+                NamedFactor::Table { name: vec![table.clone()].into(), alias: None }
+            }
+            (None, _) if !with_ordinality => NamedFactor::Table { name: name.clone(), alias },
+            _ => return Ok(None),
+        }))
+    }
+
+    fn is_relation(&self, name: &str) -> bool {
+        self.is_with_query(name) || self.catalog.table(&[name.to_owned()]).is_some()
+    }
+
     /// Binds an item, and adds its names to the level.
     pub(super) fn table_factor(&mut self, factor: &'a TableFactor) -> Result<Relation> {
         let mut kind = ItemKind::Other("a function");
         let ((relation, mut item), alias) = match factor {
-            TableFactor::Table {
-                name,
-                alias,
-                args,
-                with_ordinality,
-                with_hints,
-                version: None,
-                partitions,
-                json_path: None,
-                sample: None,
-                index_hints,
-            } if with_hints.is_empty() && partitions.is_empty() && index_hints.is_empty() => match args {
-                Some(ast::TableFunctionArgs { args, settings: None }) => {
-                    (self.table_function(name, args, *with_ordinality, alias.as_ref())?, alias)
+            TableFactor::Table { alias, .. } => match self.named_factor(factor)? {
+                Some(NamedFactor::Function { name, arguments, has_ordinality }) => {
+                    (self.table_function(name, arguments, has_ordinality, alias.as_ref())?, alias.as_ref())
                 }
-                None if !with_ordinality => {
-                    check_no_types(alias.as_ref())?;
+                Some(NamedFactor::Table { name, alias }) => {
+                    check_no_types(alias)?;
                     let rows;
-                    (rows, kind) = self.named_table(name)?;
+                    (rows, kind) = self.named_table(&name, alias)?;
                     (rows, alias)
                 }
-                _ => return Err(unsupported("this clause after a table")),
+                None => return Err(unsupported("this clause after a table")),
             },
             TableFactor::Function { name, args, with_ordinality, alias, .. } => {
-                (self.table_function(name, args, *with_ordinality, alias.as_ref())?, alias)
+                (self.table_function(name, args, *with_ordinality, alias.as_ref())?, alias.as_ref())
             }
             TableFactor::UNNEST { alias, array_exprs, with_offset: false, with_ordinality, .. } => {
-                (self.unnest(array_exprs, *with_ordinality, alias.as_ref())?, alias)
+                (self.unnest(array_exprs, *with_ordinality, alias.as_ref())?, alias.as_ref())
             }
             TableFactor::Derived { lateral, subquery, alias, sample: None } => {
                 check_no_types(alias.as_ref())?;
@@ -92,7 +141,7 @@ impl<'a> Binder<'a> {
                 };
                 kind = ItemKind::Subquery(std::mem::take(&mut query.lockable));
                 let fields = query.fields();
-                (self.source(Source::Derived(Box::new(query)), fields, None)?, alias)
+                (self.source(Source::Derived(Box::new(query)), fields, None)?, alias.as_ref())
             }
             TableFactor::NestedJoin { table_with_joins: inner, alias } => {
                 check_no_types(alias.as_ref())?;
@@ -104,7 +153,7 @@ impl<'a> Binder<'a> {
                 kind = ItemKind::Other("a join");
                 // The alias hides the names of the joined tables.
                 let columns = exposed_columns(&self.level.items.split_off(count)).cloned().collect();
-                ((relation, FromItem::new(None, columns)), alias)
+                ((relation, FromItem::new(None, columns)), alias.as_ref())
             }
             _ => return Err(unsupported("this kind of item in FROM")),
         };
@@ -124,12 +173,16 @@ impl<'a> Binder<'a> {
         })
     }
 
-    fn named_table(&mut self, name: &ast::ObjectName) -> Result<((Relation, FromItem), ItemKind)> {
+    fn named_table(
+        &mut self,
+        name: &ast::ObjectName,
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<((Relation, FromItem), ItemKind)> {
         let mut parts: Vec<String> = idents(name)?.into_iter().map(folded).collect();
         if let [only] = &parts[..]
-            && let Some((source, fields)) = self.with_query_named(only).map_err(|error| at(name.span())(error))?
+            && let Some(rows) = self.with_query_named(only, alias).map_err(|error| at(name.span())(error))?
         {
-            return Ok((self.source(source, fields, parts.pop())?, ItemKind::Other("a WITH query")));
+            return Ok((rows, ItemKind::Other("a WITH query")));
         }
         let table = self.stored_table(name)?;
         let (relation, item) = self.source(Source::Table(table.clone()), table.columns.clone(), parts.pop())?;

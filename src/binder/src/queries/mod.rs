@@ -6,11 +6,12 @@ mod joins;
 mod locking;
 mod order;
 mod output_names;
+mod search_and_cycle;
 mod select;
 mod table_functions;
 mod with;
 
-pub use from::check_distinct_names;
+pub use from::{NamedFactor, check_distinct_names};
 pub use locking::Lockable;
 pub use select::expand;
 pub use with::WithName;

@@ -1,5 +1,6 @@
 //! ORDER BY, LIMIT and OFFSET, and the ways in which a key can name an output: by its name or its position.
 
+use super::search_and_cycle::not_recursive;
 use super::select::SelectItem;
 use crate::Binder;
 use crate::errors::{at, invalid, malformed, refuse_present, unsupported};
@@ -35,12 +36,17 @@ fn at_most_one<T>(first: Option<T>, second: Option<T>, clause: &str) -> Result<O
 
 impl<'a> Tail<'a> {
     pub fn of(query: &'a ast::Query) -> Result<Self> {
+        if traversals(query.order_by.as_ref()).is_empty() { Self::of_recursive(query) } else { Err(not_recursive()) }
+    }
+
+    /// Leaves out SEARCH and CYCLE, which the syntax tree has as an ORDER BY.
+    pub fn of_recursive(query: &'a ast::Query) -> Result<Self> {
         let order = match &query.order_by {
             None => None,
+            written if !traversals(written.as_ref()).is_empty() => None,
             Some(ast::OrderBy { kind: OrderByKind::Expressions(keys), interpolate: None }) => Some(&keys[..]),
             Some(_) => return Err(unsupported("this form of ORDER BY")),
         };
-        refuse_present([(!traversals(query.order_by.as_ref()).is_empty(), "SEARCH or CYCLE")])?;
         let (limit, offset) = match &query.limit_clause {
             None => (None, None),
             Some(LimitClause::LimitOffset { limit, offset, limit_by }) if limit_by.is_empty() => {

@@ -3,13 +3,15 @@
 
 use super::from::{check_no_types, rename_columns};
 use super::order::Tail;
+use super::search_and_cycle::{check_terms, not_recursive};
 use crate::Binder;
 use crate::errors::{INVALID_RECURSION, at, invalid, mismatch, refuse_present, unsupported};
-use crate::relation::{Query, Recursion, SetOperator, Source, WithQuery};
-use crate::scope::{Reference, folded};
+use crate::relation::{Query, Recursion, Relation, SetOperator, Source, WithQuery};
+use crate::scope::{FromItem, Reference, folded};
 use crate::writes::{start_of, written_statement};
 use model::{Error, Result, sqlstate};
 use scalar::{Field, Type};
+use sql_syntax::search_and_cycle::traversals;
 use sqlparser::ast::{self, SetExpr};
 use std::ops::Range;
 
@@ -19,6 +21,10 @@ pub struct WithName {
     /// In `Binder::with_queries`.
     position: usize,
     fields: Vec<Field>,
+    /// The number of the last `fields` that come from SEARCH and CYCLE.
+    added_count: usize,
+    /// The level of the query that has the WITH, once all queries of that are bound.
+    own_level: Option<usize>,
     state: State,
     /// Its part of `Binder::table_uses`, as long as nothing makes it run.
     idle_uses: Range<usize>,
@@ -46,6 +52,14 @@ fn named_fields(query: &Query, alias: &ast::TableAlias) -> Result<Vec<Field>> {
     Ok(fields)
 }
 
+fn check_same_types(first_term: &[Field], overall: &[Field]) -> Result<()> {
+    first_term.iter().zip(overall).find(|(first, all)| first.ty != all.ty).map_or(Ok(()), |(first, all)| {
+        let message =
+            format!("column \"{}\" is {:#} in the first term, but {:#} overall", first.name, first.ty, all.ty);
+        Err(mismatch(message).with_hint("add a cast to the first term"))
+    })
+}
+
 impl<'a> Binder<'a> {
     /// Runs a step that can name these queries.
     pub(crate) fn with_clause<T>(
@@ -60,6 +74,8 @@ impl<'a> Binder<'a> {
             name: folded(&cte.alias.name),
             position,
             fields: Vec::new(),
+            added_count: 0,
+            own_level: None,
             state: State::Waiting,
             idle_uses: 0..0,
         });
@@ -90,6 +106,8 @@ impl<'a> Binder<'a> {
             let is_materialized = cte.materialized.map(|it| it == ast::CteAsMaterialized::Materialized);
             self.with_queries[entry.position] = Some(WithQuery { name, query, recursion, is_materialized });
         }
+        let own_level = Some(self.level_number() + 1);
+        self.with_names[start..].iter_mut().for_each(|entry| entry.own_level = own_level);
         let result = step(self);
         // PostgreSQL checks no privileges for a query that nothing reads.
         for position in self.with_names.drain(start..).flat_map(|entry| entry.idle_uses) {
@@ -110,7 +128,10 @@ impl<'a> Binder<'a> {
     /// Binds a query of WITH RECURSIVE, which need not read itself. `slot` is its position in `with_names`.
     fn recursive_query(&mut self, cte: &'a ast::Cte, slot: usize) -> Result<(Query, Option<Recursion>)> {
         self.with_names[slot].state = State::Started;
-        let mut query = &*cte.query;
+        let (mut query, written) = (&*cte.query, traversals(cte.query.order_by.as_ref()));
+        if let (SetExpr::Query(inner), None, false) = (&*query.body, &query.with, written.is_empty()) {
+            query = inner;
+        }
         while let (SetExpr::Query(inner), true) = (&*query.body, sql_syntax::has_only_body(query)) {
             query = inner;
         }
@@ -119,30 +140,47 @@ impl<'a> Binder<'a> {
         };
         super::check_clauses(query)?;
         refuse_present([(!query.locks.is_empty(), "a locking clause after UNION")])?;
-        let (is_all, tail) = (super::is_all(*set_quantifier)?, Tail::of(query)?);
+        let (is_all, tail) = (super::is_all(*set_quantifier)?, Tail::of_recursive(query)?);
         self.with_clause(query.with.as_ref(), |binder| {
             let first = binder.body(left, Tail::default())?;
-            binder.with_names[slot].fields = named_fields(&first, &cte.alias)?;
-            binder.with_names[slot].state = State::Recursing { is_read: false };
+            let own = named_fields(&first, &cte.alias)?;
+            let clauses = binder.traversal_clauses(written, &own)?;
+            let added = binder.traversal_fields(&clauses, &own)?;
+            let entry = &mut binder.with_names[slot];
+            (entry.added_count, entry.fields) = (added.len(), [&own[..], &added].concat());
+            entry.state = State::Recursing { is_read: false };
             let mut terms = [first, binder.body(right, Tail::default())?];
             let fields = binder.unify_outputs(&mut terms, "UNION", !is_all)?;
-            let entry = &mut binder.with_names[slot];
-            if matches!(std::mem::replace(&mut entry.state, State::Started), State::Recursing { is_read: false }) {
+            let WithName { state, position, .. } = &mut binder.with_names[slot];
+            if matches!(std::mem::replace(state, State::Started), State::Recursing { is_read: false }) {
+                if !clauses.is_empty() {
+                    return Err(not_recursive());
+                }
                 let union = Source::SetOperation { operator: SetOperator::Union, is_all, operands: Box::new(terms) };
                 return Ok((binder.in_new_level(|binder| binder.select_all(union, fields, tail))?, None));
             }
             refuse_present([(!tail.is_empty(), "ORDER BY or LIMIT in a recursive query")])?;
-            if let Some((first, all)) = entry.fields.iter().zip(&fields).find(|(first, all)| first.ty != all.ty) {
-                let message =
-                    format!("column \"{}\" is {:#} in the first term, but {:#} overall", first.name, first.ty, all.ty);
-                return Err(mismatch(message).with_hint("add a cast to the first term"));
+            check_same_types(&own, &fields)?;
+            if !clauses.is_empty() {
+                let position = *position;
+                check_terms(left, right)?;
+                terms = binder.traversing(&clauses, terms, &own, position)?;
             }
             let [first, query] = terms;
             Ok((first, Some(Recursion { query, is_all })))
         })
     }
 
-    pub(super) fn with_query_named(&mut self, name: &str) -> Result<Option<(Source, Vec<Field>)>> {
+    pub(super) fn is_with_query(&self, name: &str) -> bool {
+        self.with_names.iter().any(|entry| entry.name == name)
+    }
+
+    pub(super) fn with_query_named(
+        &mut self,
+        name: &str,
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<Option<(Relation, FromItem)>> {
+        let level = self.level_number();
         let Some(entry) = self.with_names.iter_mut().rev().find(|entry| entry.name == name) else { return Ok(None) };
         let source = match &mut entry.state {
             State::Waiting => return Err(unsupported("a reference to a later WITH query").with_hint("reorder them")),
@@ -162,7 +200,16 @@ impl<'a> Binder<'a> {
                 Source::With(entry.position)
             }
         };
-        Ok(Some((source, entry.fields.clone())))
+        // As in PostgreSQL, the columns of SEARCH and CYCLE take no alias. Only the query that has the WITH finds
+        // them in `*`.
+        let hidden_count = if entry.own_level == Some(level) { 0 } else { entry.added_count };
+        let mut fields = entry.fields.clone();
+        if let Some(alias) = alias {
+            rename_columns(fields.iter_mut().rev().skip(entry.added_count).rev().map(|field| &mut field.name), alias)?;
+        }
+        let (relation, item) = self.source(source, fields, Some(name.to_owned()))?;
+        item.columns.iter().rev().take(hidden_count).for_each(|column| self.columns[column.id.0].is_hidden = true);
+        Ok(Some((relation, item)))
     }
 
     /// The number of enclosing recursive queries that have read themselves so far.

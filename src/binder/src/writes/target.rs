@@ -3,6 +3,7 @@
 use crate::coercion::can_coerce;
 use crate::errors::{at, invalid, malformed, mismatch, unsupported};
 use crate::privileges::TablePrivileges;
+use crate::queries::NamedFactor;
 use crate::scope::{FromItem, folded, idents, no_such_column};
 use crate::{Binder, TableDescription};
 use model::{Error, Result, sqlstate};
@@ -85,24 +86,11 @@ impl Binder<'_> {
 
     /// The parser reads the target of UPDATE, DELETE and MERGE as any item of FROM.
     pub(super) fn target_of_factor(&mut self, factor: &TableFactor) -> Result<Target> {
-        match factor {
-            TableFactor::Table {
-                name,
-                alias,
-                args: None,
-                with_ordinality: false,
-                with_hints,
-                version: None,
-                partitions,
-                json_path: None,
-                sample: None,
-                index_hints,
-            } if with_hints.is_empty()
-                && partitions.is_empty()
-                && index_hints.is_empty()
-                && alias.iter().all(|alias| alias.columns.is_empty() && alias.at.is_none()) =>
+        match self.named_factor(factor)? {
+            Some(NamedFactor::Table { name, alias })
+                if alias.is_none_or(|it| it.columns.is_empty() && it.at.is_none()) =>
             {
-                self.target(name, alias.as_ref().map(|alias| &alias.name))
+                self.target(&name, alias.map(|alias| &alias.name))
             }
             _ => Err(not_a_table()),
         }

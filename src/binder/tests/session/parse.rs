@@ -1,6 +1,6 @@
 //! Parses a statement into the tree that the front end makes of it.
 //!
-//! The front end is above the binder, so its rewrites of the tokens of writes and locking clauses are compiled here too.
+//! The front end is above the binder, so some of its rewrites of tokens are compiled here too.
 //! They expect this module as `crate::parse`.
 
 #[path = "../../../sql-front/src/parse/tokens/array_targets.rs"]
@@ -9,6 +9,25 @@ mod array_targets;
 mod conflict_targets;
 #[path = "../../../sql-front/src/parse/tokens/locking.rs"]
 mod locking;
+#[path = "../../../sql-front/src/parse/tokens/only.rs"]
+mod only;
+#[path = "../../../sql-front/src/parse/tokens/search_and_cycle.rs"]
+mod search_and_cycle;
+
+/// A session passes no scope to the rewrites.
+pub mod name_scope {
+    pub enum NameKind {
+        Relation,
+    }
+
+    pub struct NameScope<'a>(&'a [String]);
+
+    impl NameScope<'_> {
+        pub fn find(&self, _: NameKind, name: &str) -> Option<&String> {
+            self.0.iter().find(|known| *known == name)
+        }
+    }
+}
 
 mod parentheses {
     use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -78,6 +97,8 @@ pub fn definition(text: &str) -> Result<Statement> {
 pub fn statement(text: &str) -> Result<(Query, DetachedClauses)> {
     let mut tokens = tokens_of(text)?;
     let overriding = take_overriding(&mut tokens);
+    only::remove_only(&mut tokens, None);
+    search_and_cycle::move_into_queries(&mut tokens);
     array_targets::move_subscripts(&mut tokens);
     locking::normalize_locking_clauses(&mut tokens);
     let targets = conflict_targets::take_conflict_targets(&mut tokens).into_iter();

@@ -44,3 +44,9 @@ pub fn at(span: Span) -> impl FnOnce(Error) -> Error {
         _ => error,
     }
 }
+
+/// Replaces the position of an error that comes from another text than the statement's.
+pub fn moved_to(span: Span, error: Error) -> Error {
+    // Only a generated name has no position. The error then points at the start of the statement.
+    error.with_location(Position::of(span.start).map_or((1, 1), |start| (start.line, start.column)))
+}

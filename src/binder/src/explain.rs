@@ -90,6 +90,7 @@ impl Display for Step {
                 let ties = if *with_ties { " with ties" } else { "" };
                 write!(f, "Limit{}{}{ties}", clause("offset", offset), clause("count", count))
             }
+            Self::Barrier => f.write_str("Barrier"),
             Self::Lock(locks) => write!(f, "Lock {}", list(locks)),
             Self::Write(write) => {
                 let Write { table, old_row, returned_row, action } = &**write;
@@ -144,7 +145,7 @@ fn action_text(action: &Action, table: &TableDescription) -> String {
     }
 }
 
-/// As in GRANT: `SELECT (a, b), UPDATE (b) ON t`.
+/// As in GRANT: `SELECT (a, b), UPDATE (b) ON t`, and for the owner of a view `... ON t TO owner`.
 impl Display for TablePrivileges {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let kinds = [("SELECT", &self.select), ("INSERT", &self.insert), ("UPDATE", &self.update)];
@@ -152,7 +153,8 @@ impl Display for TablePrivileges {
             any if any.is_empty() => Some(name.to_owned()),
             columns => Some(format!("{name} ({})", column_names(&self.table, columns))),
         });
-        write!(f, "{} ON {}", list(needed.chain(self.delete.then(|| "DELETE".into()))), self.table.name)
+        write!(f, "{} ON {}", list(needed.chain(self.delete.then(|| "DELETE".into()))), self.table.name)?;
+        self.role.iter().try_for_each(|role| write!(f, " TO {role}"))
     }
 }
 

@@ -5,7 +5,7 @@
 //!
 //! | | |
 //! |---|---|
-//! | `queries` | binds FROM, SELECT, groups, windows, set operations and WITH |
+//! | `queries` | binds FROM, SELECT, groups, windows, set operations, WITH and views |
 //! | `writes`, `privileges` | bind INSERT, UPDATE, DELETE and MERGE; list the privileges that a statement needs |
 //! | `expressions` | binds each form of an expression |
 //! | `overloads`, `coercion` | choose among overloads; find casts and common types |
@@ -24,6 +24,7 @@ mod scope;
 pub mod writes;
 
 pub use overloads::{RoutineDescription, RoutineParameter};
+pub use queries::ViewDescription;
 
 use model::{Result, sqlstate};
 use postgres::values::Style;
@@ -44,6 +45,10 @@ const NODES_MAX: usize = 1_000_000;
 pub trait Catalog {
     /// Finds a table by the parts of its name, which are already case-folded.
     fn table(&self, name: &[String]) -> Option<Arc<TableDescription>>;
+    /// Finds a view as `table` finds a table. At most one of the two knows a name.
+    fn view(&self, _name: &[String]) -> Result<Option<Arc<ViewDescription>>> {
+        Ok(None)
+    }
     /// Describes the generated columns and the keys of a table. None if it cannot be written to.
     fn write_rules(&self, _table: &TableDescription) -> Option<writes::WriteRules> {
         None
@@ -77,6 +82,10 @@ pub struct Binder<'a> {
     /// The WITH queries that can be named here, innermost last.
     with_names: Vec<queries::WithName>,
     table_uses: Vec<privileges::TableUse>,
+    /// The views whose queries are being bound, outermost first.
+    views: Vec<String>,
+    /// The role that needs the privileges; None for the statement's user.
+    role: Option<String>,
     /// None where writes are refused.
     detached: Option<&'a sql_syntax::writes::DetachedClauses>,
     level: Level<'a>,
@@ -100,6 +109,8 @@ impl<'a> Binder<'a> {
             with_queries: Vec::new(),
             with_names: Vec::new(),
             table_uses: Vec::new(),
+            views: Vec::new(),
+            role: None,
             detached: None,
             level: Level::default(),
             outer_levels: Vec::new(),
@@ -155,6 +166,10 @@ impl<'a> Binder<'a> {
         model::budget::checkpoint();
         if self.depth == DEPTH_MAX {
             return Err(errors::too_complex(format!("it is nested more than {DEPTH_MAX} levels deep")));
+        }
+        // The length of the statement does not limit how often views are repeated.
+        if !self.views.is_empty() {
+            self.count_nodes(1)?;
         }
         self.depth += 1;
         let result = step(self);

@@ -1,4 +1,4 @@
-//! The privileges that a statement needs on its tables. The binder only lists them: it does not know the user.
+//! The privileges that a statement needs on its tables and views. The binder only lists them: it does not know the user.
 //!
 //! As in PostgreSQL, a column counts as read wherever the statement names it, even in an output that nothing uses. The
 //! target of a write needs SELECT only for such columns: `UPDATE t SET a = 1` needs none.
@@ -14,7 +14,10 @@ pub type Columns = Option<BTreeSet<usize>>;
 
 #[derive(Debug)]
 pub struct TablePrivileges {
+    /// For a view, its name and its columns.
     pub table: Arc<TableDescription>,
+    /// The owner of the view that reads the table. None for the statement's user.
+    pub role: Option<String>,
     pub select: Columns,
     pub insert: Columns,
     pub update: Columns,
@@ -35,23 +38,24 @@ pub(crate) fn add_columns(needed: &mut Columns, positions: impl IntoIterator<Ite
 }
 
 impl TablePrivileges {
-    fn none(table: &Arc<TableDescription>) -> Self {
-        Self { table: table.clone(), select: None, insert: None, update: None, delete: false }
+    fn none(table: &Arc<TableDescription>, role: &Option<String>) -> Self {
+        Self { table: table.clone(), role: role.clone(), select: None, insert: None, update: None, delete: false }
     }
 }
 
 impl Binder<'_> {
     /// Returns its position in `table_uses`.
     pub(crate) fn add_table_use(&mut self, table: &Arc<TableDescription>, columns: Vec<ColumnId>) -> usize {
-        self.table_uses.push(TableUse { columns, needs: TablePrivileges::none(table), is_checked: true });
+        self.table_uses.push(TableUse { columns, needs: TablePrivileges::none(table, &self.role), is_checked: true });
         self.table_uses.len() - 1
     }
 
-    /// One item for each table, in the order of their names.
+    /// One item for each role and table, in the order of their names. Those of the statement's user come first.
     pub(crate) fn privileges(&self) -> Vec<TablePrivileges> {
         let mut tables = BTreeMap::new();
         for TableUse { columns, needs, .. } in self.table_uses.iter().filter(|it| it.is_checked) {
-            let all = tables.entry(&needs.table.name).or_insert_with(|| TablePrivileges::none(&needs.table));
+            let TablePrivileges { table, role, .. } = needs;
+            let all = tables.entry((role, &table.name)).or_insert_with(|| TablePrivileges::none(table, role));
             for (position, _) in columns.iter().enumerate().filter(|(_, id)| self.columns[id.0].is_used) {
                 add_columns(&mut all.select, [position]);
             }

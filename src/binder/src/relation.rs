@@ -159,6 +159,8 @@ pub enum Step {
         count: Option<Expr>,
         with_ties: bool,
     },
+    /// Ends a view that hides rows. No expression above it may see those, unless it can neither fail nor have an effect.
+    Barrier,
     /// Locks the stored rows from which each row comes. Their scans may be in subqueries in FROM.
     Lock(Vec<RowLock>),
     /// Only at the top of the statement or of one of its WITH queries, which then runs even if nothing reads it.

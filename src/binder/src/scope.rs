@@ -8,6 +8,7 @@ use model::error::closest_name;
 use model::{Code, Error, Result, Value, sqlstate};
 use scalar::{ColumnId, Expr, Field, Operation};
 use sqlparser::ast::{self, Ident};
+use sqlparser::tokenizer::Span;
 
 #[derive(Clone)]
 pub struct NamedColumn {
@@ -18,6 +19,8 @@ pub struct NamedColumn {
 /// A table, a subquery, a function or a join in FROM.
 pub struct FromItem {
     pub name: Option<String>,
+    /// That of a table or a view without an alias, which can also be named with its schema.
+    pub stored_name: Option<String>,
     pub columns: Vec<NamedColumn>,
     /// Whether it is part of a join. Then that has its columns, and these are only found by a qualified name.
     pub is_joined: bool,
@@ -29,7 +32,7 @@ pub struct FromItem {
 
 impl FromItem {
     pub fn new(name: Option<String>, columns: Vec<NamedColumn>) -> Self {
-        Self { name, columns, is_joined: false, is_scalar: false, mark: None }
+        Self { name, stored_name: None, columns, is_joined: false, is_scalar: false, mark: None }
     }
 }
 
@@ -100,8 +103,8 @@ pub fn idents(name: &ast::ObjectName) -> Result<Vec<&Ident>> {
     name.0.iter().map(|part| part.as_ident().ok_or_else(|| unsupported("a computed name"))).collect()
 }
 
-fn only_part(table: &ast::ObjectName) -> Result<&Ident> {
-    if let [table] = idents(table)?[..] { Ok(table) } else { Err(unsupported("a column name with a schema")) }
+pub fn folded_parts(name: &ast::ObjectName) -> Result<Vec<String>> {
+    Ok(idents(name)?.into_iter().map(folded).collect())
 }
 
 /// The columns that `*` stands for.
@@ -174,12 +177,12 @@ impl<'a> Binder<'a> {
         self.references[start..].iter().copied().filter(|reference| reference.level <= self.level_number())
     }
 
-    /// Binds `column`, `table.column`, or `table` for its whole row.
+    /// Binds `column`, `[schema.]table.column`, or `table` for its whole row.
     pub(crate) fn name(&mut self, parts: &[&Ident]) -> Result<Expr> {
         let result = match parts {
             [name] => self.unqualified_name(name),
-            [table, column] => self.qualified_name(table, &folded(column)),
-            _ => Err(unsupported("a column name with a schema")),
+            [table @ .., column] => self.qualified_name(table, &folded(column)),
+            [] => Err(malformed("the column has no name")),
         };
         result.map_err(|error| parts.iter().take(1).fold(error, |error, first| at(first.span)(error)))
     }
@@ -189,52 +192,56 @@ impl<'a> Binder<'a> {
         let found = self.levels().find_map(|(number, level)| {
             find_column(exposed_columns(&level.items), &name).transpose().map(|id| (number, id))
         });
-        match (found, self.item(ident)) {
+        match (found, self.item(&[ident])) {
             (Some((level, id)), _) => Ok(self.refer_to(level, id?)),
             (None, Ok((level, item))) if item.is_scalar => Ok(self.refer_to(level, item.columns[0].id)),
-            (None, Ok(_)) => self.row_of(ident),
+            (None, Ok(_)) => self.row_of(&[ident]),
             (None, Err(error)) if error.sqlstate() == AMBIGUOUS_ALIAS => Err(error),
             (None, Err(_)) if is_default_keyword(ident) => Err(malformed("DEFAULT is not allowed in this place")),
             (None, Err(_)) => Err(no_such_column(&name, exposed_columns(&self.level.items).map(|it| it.name.as_str()))),
         }
     }
 
-    fn qualified_name(&mut self, table: &Ident, name: &str) -> Result<Expr> {
+    fn qualified_name(&mut self, table: &[&Ident], name: &str) -> Result<Expr> {
         let (level, item) = self.item(table)?;
         let known = item.columns.iter().map(|column| column.name.as_str());
         let id = find_column(&item.columns, name)?.ok_or_else(|| no_such_column(name, known))?;
         Ok(self.refer_to(level, id))
     }
 
-    fn item(&self, table: &Ident) -> Result<(usize, &FromItem)> {
-        let name = folded(table);
-        let is_named = |item: &&FromItem| item.name.as_ref() == Some(&name);
+    fn item(&self, table: &[&Ident]) -> Result<(usize, &FromItem)> {
+        let parts: Vec<String> = table.iter().map(|part| folded(part)).collect();
+        let (name, stored) = (parts.join("."), if parts.len() > 1 { self.stored_name(&parts)? } else { None });
+        let is_named = |item: &&FromItem| match parts.len() {
+            1 => item.name.as_ref() == Some(&name),
+            _ => stored.is_some() && item.stored_name == stored,
+        };
         let found = self.levels().find_map(|(number, level)| {
             let mut named = level.items.iter().filter(is_named);
             Some((number, named.next()?, named.next()))
         });
         match found {
             Some((number, item, None)) => Ok((number, item)),
-            // The target of ON CONFLICT may itself be called `excluded`.
+            // Tables of two schemas may have one name, and the target of ON CONFLICT may be called `excluded`.
             Some(_) => Err(invalid(AMBIGUOUS_ALIAS, format!("table reference \"{name}\" is ambiguous"))),
             None => Err(Error::new(Code::NoSuchTable, format!("missing FROM-clause entry for table \"{name}\""))),
         }
-        .map_err(at(table.span))
+        .map_err(at(table.first().map_or(Span::empty(), |first| first.span)))
     }
 
     /// Expands `table.*`.
     pub(crate) fn star_of(&mut self, table: &ast::ObjectName) -> Result<Vec<Output>> {
-        let (level, item) = self.item(only_part(table)?)?;
+        let (level, item) = self.item(&idents(table)?)?;
         self.outputs_of(level, self.shown(item.columns.iter()))
     }
 
     /// Binds `table.*` as one value.
     pub(crate) fn whole_row(&mut self, table: &ast::ObjectName) -> Result<Expr> {
-        self.row_of(only_part(table)?)
+        self.row_of(&idents(table)?)
     }
 
     /// A row that an outer join has not found is NULL, and no record of NULLs.
-    fn row_of(&mut self, table: &Ident) -> Result<Expr> {
+    fn row_of(&mut self, table: &[&Ident]) -> Result<Expr> {
         let (level, &FromItem { ref columns, mark, .. }) = self.item(table)?;
         let record = self.outputs_of(level, columns.clone()).and_then(|fields| self.record(fields))?;
         let Some(mark) = mark else { return Ok(record) };

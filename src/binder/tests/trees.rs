@@ -38,6 +38,9 @@ impl goldenscript::Runner for Session {
         command: &Self::Command,
         _: &goldenscript::Context,
     ) -> Result<String, Box<dyn std::error::Error>> {
+        if command.name.starts_with("CREATE ") || command.name.starts_with("PREPARE ") {
+            return Ok(self.answer(&command.name).unwrap_or_else(|error| format!("{}: {error}", error.sqlstate())));
+        }
         Ok(match self.bind(&command.name) {
             Ok(bound) => bound.to_string(),
             Err(error) => format!("{} at {:?}: {error}", error.sqlstate(), error.location()),
@@ -53,6 +56,11 @@ fn queries_have_these_trees() {
 #[test]
 fn search_and_cycle_have_these_trees() {
     goldenscript::run(&mut session(), "tests/trees/search_and_cycle").unwrap();
+}
+
+#[test]
+fn views_and_schemas_have_these_trees() {
+    goldenscript::run(&mut session(), "tests/trees/views").unwrap();
 }
 
 #[test]
@@ -160,6 +168,24 @@ fn deep_and_doubling_statements_are_refused() {
     let texts = [format!("SELECT 1{}", " + 1".repeat(2_000)), doubling("*, *"), doubling("q a, q b")];
     let bind_all = move || texts.map(|text| session().bind(&text).map(drop).unwrap_err().sqlstate().to_owned());
     assert_eq!(std::thread::Builder::new().stack_size(32 << 20).spawn(bind_all).unwrap().join().unwrap(), ["54001"; 3]);
+}
+
+#[test]
+fn deep_and_doubling_views_are_refused() {
+    let bind = |count: usize, query: &str| {
+        let mut session = Session::new();
+        session.answer(&format!("CREATE VIEW v0 AS SELECT 1 WHERE true{}", " AND true".repeat(1_000))).unwrap();
+        for at in 0..count {
+            let query = query.replace("earlier", &format!("v{at}"));
+            session.answer(&format!("CREATE VIEW v{} AS {query}", at + 1)).unwrap();
+        }
+        session.bind(&format!("SELECT 1 FROM v{count}")).map(drop).map_err(|error| error.sqlstate().to_owned())
+    };
+    let cases =
+        [(400, "SELECT 1 FROM earlier"), (600, "SELECT 1 FROM earlier"), (11, "SELECT 1 FROM earlier a, earlier b")];
+    let bind_all = move || cases.map(|(count, query)| bind(count, query));
+    let results = std::thread::Builder::new().stack_size(32 << 20).spawn(bind_all).unwrap().join().unwrap();
+    assert_eq!(results, [Ok(()), Err("54001".into()), Err("54001".into())]);
 }
 
 #[test]

@@ -21,8 +21,6 @@ KNOWN_ENTRIES = {
 }
 # In the first, UNION may return 2 or 2.00. In the others, the usual front end stores another type or padding.
 OTHER_RESULTS = {"e071", "array_columns", "precedence", "row_assignments"}
-# It locks a table of one column. PostgreSQL does not show whether that needs UPDATE on this column or on any.
-OTHER_PRIVILEGES = {"names"}
 
 
 @pytest.fixture
@@ -75,8 +73,7 @@ def test_writes_of_the_sql_files(expressions):
     with reference_server() as own:
         comparison = Comparison(expressions.binder, own)
         for path in sorted(writes.FILES.glob("*.slt")):
-            if path.stem not in OTHER_PRIVILEGES:
-                writes.compare_file(comparison, path)
+            writes.compare_file(comparison, path)
     check(comparison, 0.9)
 
 

@@ -117,10 +117,13 @@ impl<'a> Binder<'a> {
     }
 
     pub(crate) fn access(&mut self, root: &'a ast::Expr, chain: &'a [AccessExpr]) -> Result<Expr> {
-        let (start, chain) = match (root, chain) {
-            // The parser takes the column in `t.a[1]` for a field.
-            (ast::Expr::Identifier(table), [AccessExpr::Dot(ast::Expr::Identifier(column)), rest @ ..]) => {
-                (self.name(&[table, column])?, rest)
+        let part =
+            |step: &'a AccessExpr| if let AccessExpr::Dot(ast::Expr::Identifier(it)) = step { Some(it) } else { None };
+        let (start, chain) = match root {
+            // The parser takes the later parts of the name in `s.t.a[1]` for fields.
+            ast::Expr::Identifier(first) if chain.first().and_then(part).is_some() => {
+                let parts: Vec<_> = [first].into_iter().chain(chain.iter().map_while(part)).collect();
+                (self.name(&parts)?, &chain[parts.len() - 1..])
             }
             _ => (self.expr(root)?, chain),
         };

@@ -1,11 +1,11 @@
 //! The items of FROM and their aliases. While one is bound, the level has the items that LATERAL lets it see.
 
 use super::locking::{ItemKind, LockItem};
-use crate::errors::{at, invalid, malformed, refuse_present, unsupported};
+use crate::errors::{at, invalid, malformed, moved_to, refuse_present, unsupported};
 use crate::expressions::is_keyword;
 use crate::privileges::add_columns;
 use crate::relation::{JoinKind, Relation, Source};
-use crate::scope::{Clause, FromItem, KeyedColumns, exposed_columns, folded, idents};
+use crate::scope::{Clause, FromItem, KeyedColumns, exposed_columns, folded, folded_parts};
 use crate::{Binder, TableDescription};
 use model::{Code, Error, Result, sqlstate};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, Spanned, TableFactor};
@@ -45,11 +45,15 @@ pub fn check_no_types(alias: Option<&ast::TableAlias>) -> Result<()> {
     Ok(())
 }
 
-/// Refuses two items of one name, of which one is among the first `count`.
+/// Refuses two items of one name, of which one is among the first `count`. Two tables of different schemas may share it.
 pub fn check_distinct_names(items: &[FromItem], count: usize) -> Result<()> {
     let (earlier, later) = items.split_at(count);
-    let mut names = later.iter().filter_map(|item| item.name.as_ref());
-    names.find(|name| earlier.iter().any(|item| item.name.as_ref() == Some(name))).map_or(Ok(()), |name| {
+    let is_repeated = |item: &&FromItem| {
+        let is_other_table =
+            |it: &FromItem| it.stored_name.as_ref().zip(item.stored_name.as_ref()).is_some_and(|(a, b)| a != b);
+        earlier.iter().any(|it| it.name == item.name && !is_other_table(it))
+    };
+    later.iter().filter(is_repeated).find_map(|item| item.name.as_ref()).map_or(Ok(()), |name| {
         Err(invalid(sqlstate::DUPLICATE_ALIAS, format!("table name \"{name}\" specified more than once")))
     })
 }
@@ -98,7 +102,7 @@ impl<'a> Binder<'a> {
                 _ => NamedFactor::Function { name, arguments: args, has_ordinality: *with_ordinality },
             },
             (None, Some(ast::TableAlias { explicit: false, name: table, columns, at: None }))
-                if is_only && columns.is_empty() && !self.is_relation("only") =>
+                if is_only && columns.is_empty() && !self.is_relation("only")? =>
             {
                 NamedFactor::Table { name: vec![table.clone()].into(), alias: None }
             }
@@ -107,8 +111,8 @@ impl<'a> Binder<'a> {
         }))
     }
 
-    fn is_relation(&self, name: &str) -> bool {
-        self.is_with_query(name) || self.catalog.table(&[name.to_owned()]).is_some()
+    fn is_relation(&self, name: &str) -> Result<bool> {
+        Ok(self.is_with_query(name) || self.stored_name(&[name.to_owned()])?.is_some())
     }
 
     /// Binds an item, and adds its names to the level.
@@ -158,7 +162,7 @@ impl<'a> Binder<'a> {
             _ => return Err(unsupported("this kind of item in FROM")),
         };
         if let Some(alias) = alias {
-            item.name = Some(folded(&alias.name));
+            (item.name, item.stored_name) = (Some(folded(&alias.name)), None);
             rename_columns(item.columns.iter_mut().map(|column| &mut column.name), alias)?;
         }
         self.level.lockable.items.push(LockItem { name: item.name.clone(), kind, is_nullable: false });
@@ -167,10 +171,16 @@ impl<'a> Binder<'a> {
     }
 
     pub(crate) fn stored_table(&self, name: &ast::ObjectName) -> Result<Arc<TableDescription>> {
-        let parts: Vec<String> = idents(name)?.into_iter().map(folded).collect();
+        let parts = folded_parts(name)?;
         self.catalog.table(&parts).ok_or_else(|| {
             at(name.span())(Error::new(Code::NoSuchTable, format!("relation \"{}\" does not exist", parts.join("."))))
         })
+    }
+
+    /// The catalog's name for a table or a view.
+    pub(crate) fn stored_name(&self, parts: &[String]) -> Result<Option<String>> {
+        let view = self.catalog.view(parts)?.map(|view| view.name.clone());
+        Ok(view.or_else(|| self.catalog.table(parts).map(|table| table.name.clone())))
     }
 
     fn named_table(
@@ -178,21 +188,35 @@ impl<'a> Binder<'a> {
         name: &ast::ObjectName,
         alias: Option<&ast::TableAlias>,
     ) -> Result<((Relation, FromItem), ItemKind)> {
-        let mut parts: Vec<String> = idents(name)?.into_iter().map(folded).collect();
+        let mut parts = folded_parts(name)?;
         if let [only] = &parts[..]
             && let Some(rows) = self.with_query_named(only, alias).map_err(|error| at(name.span())(error))?
         {
             return Ok((rows, ItemKind::Other("a WITH query")));
         }
+        if let Some(view) = self.catalog.view(&parts)? {
+            return self.view(&view, parts.pop()).map_err(|error| moved_to(name.span(), error));
+        }
         let table = self.stored_table(name)?;
-        let (relation, item) = self.source(Source::Table(table.clone()), table.columns.clone(), parts.pop())?;
-        let all: Vec<_> = item.columns.iter().map(|column| column.id).collect();
-        let table_use = self.add_table_use(&table, all.clone());
-        add_columns(&mut self.table_uses[table_use].needs.select, []);
+        let (rows, table_use) = self.stored_rows(Source::Table(table.clone()), &table, parts.pop())?;
         if !table.primary_key.is_empty() {
+            let all = self.table_uses[table_use].columns.clone();
             let key = table.primary_key.iter().map(|position| all[*position]).collect();
             self.level.keyed_tables.push(KeyedColumns { key, all });
         }
-        Ok(((relation, item), ItemKind::Table(table_use)))
+        Ok((rows, ItemKind::Table(table_use)))
+    }
+
+    /// Gives the rows of a table or a view their columns. Also returns the position in `table_uses`.
+    pub(super) fn stored_rows(
+        &mut self,
+        source: Source,
+        table: &Arc<TableDescription>,
+        name: Option<String>,
+    ) -> Result<((Relation, FromItem), usize)> {
+        let (relation, item) = self.source(source, table.columns.clone(), name)?;
+        let table_use = self.add_table_use(table, item.columns.iter().map(|column| column.id).collect());
+        add_columns(&mut self.table_uses[table_use].needs.select, []);
+        Ok(((relation, FromItem { stored_name: Some(table.name.clone()), ..item }), table_use))
     }
 }

@@ -1,5 +1,5 @@
 //! FOR UPDATE and the weaker locking clauses. They apply to the tables in FROM, and to all tables of the subqueries
-//! there, with or without LATERAL. They do not reach into WITH queries or the subqueries of expressions.
+//! and views there, also with LATERAL. They do not reach into WITH queries or the subqueries of expressions.
 //!
 //! Each row of the result must come from one row of each locked table, so groups, DISTINCT and the like are refused.
 
@@ -38,13 +38,22 @@ pub enum ItemKind {
     /// A position in `Binder::table_uses`.
     Table(usize),
     Subquery(Lockable),
+    /// With the view's own position there.
+    View(usize, Lockable),
     /// An item without stored rows, by its name in messages. Only a clause that names it is an error.
     Other(&'static str),
 }
 
+/// Positions in `Binder::table_uses`.
+#[derive(Default)]
+struct Found {
+    tables: Vec<usize>,
+    views: Vec<usize>,
+}
+
 impl Lockable {
-    /// Appends the uses of the tables that a clause locks.
-    fn find_tables(&self, lock: &Lock, of: Option<&str>, found: &mut Vec<usize>) -> Result<()> {
+    /// Appends the tables that a clause locks, and the views through which it reaches them.
+    fn find_tables(&self, lock: &Lock, of: Option<&str>, found: &mut Found) -> Result<()> {
         let refusal = |what: &str| unsupported(format_args!("{} of {what}", lock.title()));
         if let Some(obstacle) = self.obstacle {
             return Err(refusal(&format!("a query with {obstacle}")));
@@ -59,14 +68,18 @@ impl Lockable {
         };
         for item in items {
             model::budget::checkpoint();
-            let count = found.len();
+            let count = found.tables.len();
             match &item.kind {
                 ItemKind::Other(what) if of.is_some() => return Err(refusal(what)),
                 ItemKind::Other(_) => {}
-                ItemKind::Table(position) => found.push(*position),
+                ItemKind::Table(position) => found.tables.push(*position),
                 ItemKind::Subquery(inner) => inner.find_tables(lock, None, found)?,
+                ItemKind::View(position, inner) => {
+                    found.views.push(*position);
+                    inner.find_tables(lock, None, found)?;
+                }
             }
-            if item.is_nullable && found.len() > count {
+            if item.is_nullable && found.tables.len() > count {
                 return Err(refusal("the nullable side of an outer join").with_hint("name the other tables after OF"));
             }
         }
@@ -174,9 +187,10 @@ impl Binder<'_> {
         if has_ties && lock.wait == LockWait::SkipLocked {
             return Err(malformed("SKIP LOCKED cannot be combined with WITH TIES"));
         }
-        let mut found = Vec::new();
+        let mut found = Found::default();
         query.lockable.find_tables(&lock, lock.of.as_ref().map(|name| name.text.as_str()), &mut found)?;
-        for position in found {
+        found.views.into_iter().for_each(|position| add_columns(&mut self.table_uses[position].needs.update, []));
+        for position in found.tables {
             let used = &mut self.table_uses[position];
             add_columns(&mut used.needs.update, []);
             let (table, columns) = (used.needs.table.clone(), used.columns.clone());

@@ -9,11 +9,13 @@ mod output_names;
 mod search_and_cycle;
 mod select;
 mod table_functions;
+mod views;
 mod with;
 
 pub use from::{NamedFactor, check_distinct_names};
 pub use locking::Lockable;
 pub use select::expand;
+pub use views::ViewDescription;
 pub use with::WithName;
 
 use crate::Binder;

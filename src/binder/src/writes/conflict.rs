@@ -8,7 +8,7 @@ use super::{ConflictUpdate, OnConflict};
 use crate::Binder;
 use crate::errors::{at, invalid, malformed, unsupported};
 use crate::privileges::add_columns;
-use crate::scope::{Clause, folded, idents};
+use crate::scope::{Clause, FromItem, folded, idents};
 use model::{Result, sqlstate};
 use scalar::{ColumnId, Expr, Operation};
 use sql_syntax::writes::DetachedClauses;
@@ -47,7 +47,7 @@ impl<'a> Binder<'a> {
         let OnInsert::OnConflict(ast::OnConflict { conflict_target, action }) = written else {
             return Err(unsupported("ON DUPLICATE KEY").with_hint("write ON CONFLICT"));
         };
-        let (item, old_row) = self.target_row(target, &target.name)?;
+        let (item, old_row) = self.target_row(target)?;
         self.seeing(&mut vec![item], |binder| {
             let arbiters = match conflict_target {
                 None if *action != OnConflictAction::DoNothing => {
@@ -65,8 +65,8 @@ impl<'a> Binder<'a> {
             let OnConflictAction::DoUpdate(written) = action else {
                 return Ok((OnConflict { arbiters, update: None }, Vec::new()));
             };
-            let (item, excluded) = binder.target_row(target, "excluded")?;
-            binder.level.items.push(item);
+            let (item, excluded) = binder.target_row(target)?;
+            binder.level.items.push(FromItem::new(Some("excluded".into()), item.columns));
             let assignments = binder.assignments(target, &old_row, &written.assignments)?;
             let condition = binder.row_condition(written.selection.as_ref(), "WHERE")?;
             Ok((OnConflict { arbiters, update: Some(ConflictUpdate { excluded, assignments, condition }) }, old_row))

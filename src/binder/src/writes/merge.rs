@@ -44,7 +44,7 @@ impl<'a> Binder<'a> {
         self.level.clause = Clause::Plain("FROM");
         let left = Box::new(self.joined(&merge.source, &[])?);
         let source_count = self.level.items.len();
-        let (item, old_row) = self.target_row(&target, &target.name)?;
+        let (item, old_row) = self.target_row(&target)?;
         self.level.items.push(item);
         check_distinct_names(&self.level.items, source_count)?;
         let condition = self.row_condition(Some(&merge.on), "ON")?;

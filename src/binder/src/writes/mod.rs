@@ -164,7 +164,7 @@ impl<'a> Binder<'a> {
     /// The list sees the written row under the target's name, and after it the items that the level has.
     fn returning(&mut self, target: &Target, items: Option<&'a [ast::SelectItem]>) -> Result<Returned> {
         let Some(items) = items else { return Ok(Returned::default()) };
-        let (item, row) = self.target_row(target, &target.name)?;
+        let (item, row) = self.target_row(target)?;
         self.level.items.insert(0, item);
         let outputs = self.in_clause(Clause::Plain("RETURNING"), |binder| binder.typed_outputs(items))?;
         self.level.items.remove(0);

@@ -4,7 +4,7 @@ use crate::coercion::can_coerce;
 use crate::errors::{at, invalid, malformed, mismatch, unsupported};
 use crate::privileges::TablePrivileges;
 use crate::queries::NamedFactor;
-use crate::scope::{FromItem, folded, idents, no_such_column};
+use crate::scope::{FromItem, folded, folded_parts, idents, no_such_column};
 use crate::{Binder, TableDescription};
 use model::{Error, Result, sqlstate};
 use scalar::table::CastContext;
@@ -47,6 +47,7 @@ pub(super) struct Target {
     pub rules: WriteRules,
     /// Its alias, if it has one.
     pub name: String,
+    has_alias: bool,
     /// The position in `Binder::table_uses` that has the privileges to write.
     table_use: usize,
 }
@@ -77,11 +78,15 @@ impl Target {
 impl Binder<'_> {
     /// A WITH query of the same name does not hide the table.
     pub(super) fn target(&mut self, name: &ast::ObjectName, alias: Option<&Ident>) -> Result<Target> {
+        if let Some(view) = self.catalog.view(&folded_parts(name)?)? {
+            let error = unsupported(format_args!("a write to the view \"{}\"", view.name));
+            return Err(at(name.span())(error.with_sqlstate(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE)));
+        }
         let table = self.stored_table(name)?;
         let refusal = || at(name.span())(unsupported(format_args!("a write to \"{}\"", table.name)));
         let rules = self.catalog.write_rules(&table).ok_or_else(refusal)?;
         let name = alias.or(idents(name)?.pop()).map_or_else(|| table.name.clone(), folded);
-        Ok(Target { table_use: self.add_table_use(&table, Vec::new()), table, rules, name })
+        Ok(Target { table_use: self.add_table_use(&table, Vec::new()), table, rules, name, has_alias: alias.is_some() })
     }
 
     /// The parser reads the target of UPDATE, DELETE and MERGE as any item of FROM.
@@ -96,12 +101,13 @@ impl Binder<'_> {
         }
     }
 
-    /// Gives a row of the table new columns, which expressions find under this name once the level has the item.
-    pub(super) fn target_row(&mut self, target: &Target, name: &str) -> Result<(FromItem, Vec<ColumnId>)> {
+    /// Gives a row of the table new columns, which expressions find under the target's name once the level has the item.
+    pub(super) fn target_row(&mut self, target: &Target) -> Result<(FromItem, Vec<ColumnId>)> {
         let columns = self.new_columns(target.table.columns.iter().cloned())?;
         let ids: Vec<ColumnId> = columns.iter().map(|column| column.id).collect();
         self.add_table_use(&target.table, ids.clone());
-        Ok((FromItem::new(Some(name.to_owned()), columns), ids))
+        let stored_name = (!target.has_alias).then(|| target.table.name.clone());
+        Ok((FromItem { stored_name, ..FromItem::new(Some(target.name.clone()), columns) }, ids))
     }
 
     pub(super) fn needs(&mut self, target: &Target) -> &mut TablePrivileges {

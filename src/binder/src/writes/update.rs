@@ -59,7 +59,7 @@ impl<'a> Binder<'a> {
         others: &'a [TableWithJoins],
         condition: Option<&'a ast::Expr>,
     ) -> Result<(Relation, Vec<ColumnId>)> {
-        let (item, old_row) = self.target_row(target, &target.name)?;
+        let (item, old_row) = self.target_row(target)?;
         self.level.items.push(item);
         let mut input = Relation::Source(Source::Table(target.table.clone()), old_row.clone());
         if !others.is_empty() {

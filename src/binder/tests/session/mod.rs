@@ -1,11 +1,13 @@
-//! A session on the binder alone, for tests and the example. It has tables, and evaluates expressions.
+//! A session on the binder alone, for tests and the example. It has definitions, and evaluates expressions.
 
 pub mod parse;
 mod tables;
+mod views;
 
+use binder::privileges::TablePrivileges;
 use binder::relation::{BoundQuery, Relation, Step};
 use binder::writes::WriteRules;
-use binder::{Binder, Catalog, TableDescription};
+use binder::{Binder, Catalog, TableDescription, ViewDescription};
 use model::enums::EnumDefinition;
 use model::{Result, Value};
 use postgres::datetime::DateOrder;
@@ -13,17 +15,28 @@ use postgres::values::{ByteaOutput, IntervalStyle, Style};
 use scalar::errors::unsupported;
 use scalar::evaluate::Inputs;
 use scalar::{Type, text_format};
+use sqlparser::ast::ObjectName;
 use std::sync::Arc;
+
+/// The names of its relations have no schema in the catalog.
+const HOME_SCHEMA: &str = "pg_temp";
 
 pub struct Session {
     style: Style,
+    search_path: Vec<String>,
     tables: Vec<tables::Table>,
+    views: Vec<Arc<ViewDescription>>,
     enums: Vec<EnumDefinition>,
 }
 
 impl Catalog for Session {
     fn table(&self, name: &[String]) -> Option<Arc<TableDescription>> {
-        self.tables.iter().map(|table| &table.description).rfind(|table| Some(&table.name) == name.last()).cloned()
+        let name = self.find_relation(name)?;
+        self.tables.iter().map(|table| &table.description).rfind(|table| table.name == name).cloned()
+    }
+
+    fn view(&self, name: &[String]) -> Result<Option<Arc<ViewDescription>>> {
+        Ok(self.find_relation(name).and_then(|name| self.views.iter().rfind(|view| view.name == name).cloned()))
     }
 
     fn write_rules(&self, table: &TableDescription) -> Option<WriteRules> {
@@ -31,7 +44,7 @@ impl Catalog for Session {
     }
 
     fn user_type(&self, name: &str) -> Option<Type> {
-        self.enums.iter().rfind(|it| it.name == name).map(|it| Type::Enum(it.clone().intern()))
+        self.enums.iter().rfind(|it| it.name == without_schema(name)).map(|it| Type::Enum(it.clone().intern()))
     }
 }
 
@@ -40,7 +53,23 @@ impl Session {
         let style =
             Style { date_order: Some(DateOrder::Mdy), now_us: Some(postgres::session::now_us()), ..Style::default() };
         let mood = EnumDefinition { name: "mood".into(), labels: ["sad", "ok", "happy"].map(Into::into).into() };
-        Self { style, tables: Vec::new(), enums: vec![mood] }
+        Self { style, search_path: vec![HOME_SCHEMA.into()], tables: Vec::new(), views: Vec::new(), enums: vec![mood] }
+    }
+
+    /// The names in the catalog that a written one can mean.
+    fn meanings<'s>(&'s self, parts: &'s [String]) -> impl Iterator<Item = String> {
+        let (name, schemas) = parts.split_last().unwrap();
+        let schemas = if schemas.is_empty() { &self.search_path[..] } else { &schemas[schemas.len() - 1..] };
+        schemas.iter().map(move |schema| if schema == HOME_SCHEMA { name.clone() } else { format!("{schema}.{name}") })
+    }
+
+    fn find_relation(&self, parts: &[String]) -> Option<String> {
+        let known = || self.tables.iter().map(|it| &it.description.name).chain(self.views.iter().map(|it| &it.name));
+        self.meanings(parts).find(|name| known().any(|known| known == name))
+    }
+
+    fn new_name(&self, name: &ObjectName) -> String {
+        self.meanings(&parts_of(name)).next().unwrap()
     }
 
     /// Answers a line of a file in `tests/expressions`: see `tests/recorded.rs`.
@@ -53,7 +82,8 @@ impl Session {
             }
             Some(("CREATE", _)) => self.create(line).map(|()| String::new()),
             Some(("DESCRIBE", query)) => self.bind(query).map(|bound| describe(&bound)),
-            Some(("PREPARE", statement)) => self.bind(statement).map(|bound| {
+            Some(("PREPARE", statement)) => self.bind(statement).map(|mut bound| {
+                bound.privileges.iter_mut().for_each(name_only_column);
                 let privileges = bound.privileges.iter().map(|table| format!("; {table}"));
                 format!("({}){}", describe(&bound), privileges.collect::<String>())
             }),
@@ -77,6 +107,7 @@ impl Session {
         let (name, value) = assignment.split_once(" = ").ok_or_else(unknown)?;
         match (name.to_lowercase().as_str(), value.trim_matches('\'')) {
             ("timezone", zone) => self.style.time_zone = zones::TimeZone::parse(zone).ok_or_else(unknown)?,
+            ("search_path", path) => self.search_path = path.split(", ").map(Into::into).collect(),
             ("datestyle", order) => self.style.date_order = DateOrder::of_style(order),
             ("intervalstyle", "iso_8601") => self.style.interval_style = IntervalStyle::Iso8601,
             ("intervalstyle", "postgres") => self.style.interval_style = IntervalStyle::Postgres,
@@ -125,6 +156,22 @@ impl Session {
             }
         }
         Ok(rows)
+    }
+}
+
+/// Only relations are kept by schema.
+fn without_schema(name: &str) -> &str {
+    name.rsplit('.').next().unwrap()
+}
+
+fn parts_of(name: &ObjectName) -> Vec<String> {
+    name.0.iter().map(|part| sql_syntax::fold_case(part.as_ident().unwrap()).text).collect()
+}
+
+/// In a table of one column, a privilege on any column is one on that column, and PostgreSQL shows it so.
+fn name_only_column(needs: &mut TablePrivileges) {
+    if needs.table.columns.len() == 1 {
+        [&mut needs.select, &mut needs.insert, &mut needs.update].into_iter().flatten().for_each(|it| it.extend([0]));
     }
 }
 

@@ -1,6 +1,6 @@
 //! The tables of a session: their definitions, and the rows of the simplest writes.
 
-use super::{Session, parse};
+use super::{Session, parse, parts_of};
 use binder::relation::{BoundQuery, Relation, Source, Step};
 use binder::writes::{Action, Generation, NewValue, UniqueKey, WriteRules};
 use binder::{Binder, TableDescription};
@@ -20,7 +20,7 @@ pub struct Table {
 }
 
 fn last_part(name: &ObjectName) -> String {
-    fold_case(name.0.last().unwrap().as_ident().unwrap()).text
+    parts_of(name).pop().unwrap()
 }
 
 fn key_parts(columns: &[IndexColumn]) -> Vec<ast::Expr> {
@@ -28,10 +28,14 @@ fn key_parts(columns: &[IndexColumn]) -> Vec<ast::Expr> {
 }
 
 impl Session {
-    /// Runs CREATE TABLE, CREATE UNIQUE INDEX or CREATE TYPE for an enum.
+    /// Runs CREATE TABLE, CREATE VIEW, CREATE UNIQUE INDEX or CREATE TYPE for an enum.
     pub(super) fn create(&mut self, text: &str) -> Result<()> {
         match parse::definition(text)? {
             Statement::CreateTable(table) => self.create_table(&table),
+            Statement::CreateView(view) => {
+                self.create_view(view);
+                Ok(())
+            }
             Statement::CreateType {
                 name,
                 representation: Some(ast::UserDefinedTypeRepresentation::Enum { labels }),
@@ -41,7 +45,7 @@ impl Session {
                 Ok(())
             }
             Statement::CreateIndex(index) if index.unique => {
-                let at = self.table_position(&last_part(&index.table_name))?;
+                let at = self.table_position(&self.new_name(&index.table_name))?;
                 let name = index.name.as_ref().map(last_part).unwrap_or_default();
                 let table = &self.tables[at].description;
                 let key = self.unique_key(table, name, &key_parts(&index.columns))?;
@@ -71,7 +75,8 @@ impl Session {
 
     fn create_table(&mut self, table: &ast::CreateTable) -> Result<()> {
         let name = last_part(&table.name);
-        let mut description = TableDescription { name: name.clone(), columns: Vec::new(), primary_key: Vec::new() };
+        let mut description =
+            TableDescription { name: self.new_name(&table.name), columns: Vec::new(), primary_key: Vec::new() };
         let (mut rules, mut keys) = (WriteRules::default(), Vec::new());
         // Each key has its name, its parts, and whether it is the primary one.
         let mut add_key = |written: Option<&ast::Ident>, parts: Vec<ast::Expr>, is_primary: bool| {

@@ -110,6 +110,7 @@ impl Planner<'_> {
             Step::DistinctOn { keys, order } => self.distinct_on(rows, keys, order),
             Step::Sort(keys) => Ok(Rows { order: keys.clone(), ..rows }),
             Step::Limit { offset, count, with_ties } => self.limit(rows, offset.as_ref(), count.as_ref(), *with_ties),
+            Step::Barrier => Err(crate::unsupported("a security barrier")),
             Step::Lock(_) => Err(crate::unsupported("a locking clause")),
             Step::Write(_) => Err(crate::unsupported("a write")),
         }

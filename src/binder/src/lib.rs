@@ -9,10 +9,12 @@
 //! | `writes`, `privileges` | bind INSERT, UPDATE, DELETE and MERGE; list the privileges that a statement needs |
 //! | `expressions` | binds each form of an expression |
 //! | `overloads`, `coercion` | choose among overloads; find casts and common types |
+//! | `domains` | writes out the constraints of a domain |
 //! | `scope` | the names that each level of a query can see |
 //! | `relation`, `explain` | the typed tree of a query, and its text for tests |
 
 mod coercion;
+mod domains;
 mod errors;
 mod explain;
 mod expressions;
@@ -23,6 +25,7 @@ pub mod relation;
 mod scope;
 pub mod writes;
 
+pub use domains::Domain;
 pub use overloads::{RoutineDescription, RoutineParameter};
 pub use queries::ViewDescription;
 
@@ -55,6 +58,10 @@ pub trait Catalog {
     }
     /// Finds an enum by its stored name.
     fn user_type(&self, name: &str) -> Option<Type>;
+    /// Finds a domain by its stored name.
+    fn domain(&self, _name: &str) -> Result<Option<Arc<Domain>>> {
+        Ok(None)
+    }
     /// The users' functions that a call with this name can mean. None means a built-in function.
     fn routines(&self, _name: &ast::ObjectName) -> Result<Vec<RoutineDescription>> {
         Ok(Vec::new())

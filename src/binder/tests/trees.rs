@@ -64,6 +64,22 @@ fn views_and_schemas_have_these_trees() {
 }
 
 #[test]
+fn domains_have_these_trees() {
+    goldenscript::run(&mut session(), "tests/trees/domains").unwrap();
+}
+
+#[test]
+fn a_violation_names_the_domain_and_its_first_broken_constraint() {
+    let mut session = Session::new();
+    let checks = "CONSTRAINT odd CHECK (VALUE % 2 = 1) CONSTRAINT large CHECK (VALUE > 9)";
+    session.answer(&format!("CREATE DOMAIN d AS int NOT NULL {checks}")).unwrap();
+    let mut message = |value: &str| session.answer(&format!("{value}::d")).unwrap_err().message;
+    assert_eq!(message("NULL"), "domain d does not allow null values");
+    assert_eq!(message("2"), "value for domain d violates check constraint \"large\"");
+    assert_eq!(message("12"), "value for domain d violates check constraint \"odd\"");
+}
+
+#[test]
 fn locking_clauses_have_these_trees() {
     goldenscript::run(&mut session(), "tests/trees/locks").unwrap();
 }

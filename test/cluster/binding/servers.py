@@ -66,14 +66,18 @@ class Reference(Session):
             return Answer(f"error {error.outcome.sqlstate}", error.outcome.message)
 
     def _name(self, oid):
-        """The row type of a table counts as a record."""
+        """The row type of a table counts as a record, and a domain as its base type."""
         if oid not in self.type_names:
-            [[name, category, element]] = self.rows(
-                f"SELECT typname, typcategory, typelem FROM pg_type WHERE oid = {oid}"
+            [[name, category, element, base]] = self.rows(
+                f"SELECT typname, typcategory, typelem, typbasetype FROM pg_type WHERE oid = {oid}"
             )
-            self.type_names[oid] = (
-                f"{self._name(element)}[]" if category == "A" else {"C": "record"}.get(category, name)
-            )
+            if base != "0":
+                name = self._name(int(base))
+            elif category == "A":
+                name = f"{self._name(int(element))}[]"
+            elif category == "C":
+                name = "record"
+            self.type_names[oid] = name
         return self.type_names[oid]
 
     def table(self, query):

@@ -22,6 +22,12 @@ ENUMS = f"""
         string_agg(quote_literal(enumlabel), ', ' ORDER BY enumsortorder))
     FROM pg_type t JOIN pg_enum ON enumtypid = t.oid JOIN {SCHEMAS} ON schemas.oid = typnamespace
     GROUP BY t.oid, typname ORDER BY t.oid"""
+DOMAINS = f"""
+    SELECT format('CREATE DOMAIN %I AS %s %s %s', typname, format_type(typbasetype, typtypmod),
+        CASE WHEN typnotnull THEN 'NOT NULL' END,
+        (SELECT string_agg(format('CONSTRAINT %I CHECK (%s)', conname, pg_get_expr(conbin, 0)), ' ')
+        FROM pg_constraint WHERE contypid = t.oid))
+    FROM pg_type t JOIN {SCHEMAS} ON schemas.oid = typnamespace WHERE typtype = 'd' ORDER BY t.oid"""
 TABLES = f"""
     SELECT format('CREATE TABLE %I.%I (%s)', schema, relname, concat_ws(', ',
         (SELECT string_agg(format('%I %s %s', attname, format_type(atttypid, atttypmod), CASE
@@ -46,7 +52,7 @@ SEARCH_PATH = "SELECT 'SET search_path = ' || array_to_string('pg_temp'::name ||
 
 
 def _definitions(reference):
-    return [line for query in [SEARCH_PATH, ENUMS, TABLES, INDEXES, VIEWS] for [line] in reference.rows(query)]
+    return [line for query in [SEARCH_PATH, ENUMS, DOMAINS, TABLES, INDEXES, VIEWS] for [line] in reference.rows(query)]
 
 
 def _calls_own_function(text, functions):

@@ -5,16 +5,17 @@ use super::comparisons::Operand;
 use super::conditionals::CONDITIONALS;
 use super::is_repeatable;
 use super::literals::untyped;
-use crate::Binder;
 use crate::coercion::can_coerce;
 use crate::errors::{at, invalid, malformed, refuse_present, unsupported};
 use crate::overloads::{Arguments, resolve_function};
 use crate::relation::{Computed, SubqueryKind};
 use crate::scope::{Clause, folded, idents};
+use crate::{Binder, Domain};
 use model::{Code, Error, Result, Value, sqlstate};
 use scalar::table::{CastContext, Kind};
 use scalar::{Base, Expr, Modifier, Operation, Type, builtins};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments, Spanned};
+use std::sync::Arc;
 
 /// The keywords that are casts of `now()`.
 const CLOCKS: [(&str, Base); 4] = [
@@ -115,11 +116,11 @@ impl<'a> Binder<'a> {
                 return self.clock(*base, &arguments.values);
             }
             if let [value] = &arguments.values[..]
-                && let Some(ty) = base_named(name)
-                    .or_else(|| builtins().by_name(name).next().map_or_else(|| self.catalog.user_type(name), |_| None))
+                && let Some((ty, domain)) = self.type_called(name)?
                 && can_coerce(&value.ty, &ty, CastContext::Explicit)
             {
-                return self.coerce(arguments.values.remove(0), &ty, CastContext::Explicit);
+                let value = self.coerce(arguments.values.remove(0), &ty, CastContext::Explicit)?;
+                return self.constrained(value, domain.as_deref());
             }
         }
         let resolved = resolve_function(name, &arguments)?;
@@ -127,6 +128,18 @@ impl<'a> Binder<'a> {
             return Err(invalid(sqlstate::GROUPING_ERROR, format!("{name} cannot be called in FROM")));
         }
         self.apply(resolved, arguments)
+    }
+
+    /// The target of a cast that is written as a call. A built-in function hides a user's type of its name.
+    fn type_called(&self, name: &str) -> Result<Option<(Type, Option<Arc<Domain>>)>> {
+        Ok(match base_named(name) {
+            Some(ty) => Some((ty, None)),
+            None if builtins().by_name(name).next().is_some() => None,
+            None => match self.catalog.domain(name)? {
+                Some(domain) => Some((domain.base.clone(), Some(domain))),
+                None => self.catalog.user_type(name).map(|ty| (ty, None)),
+            },
+        })
     }
 
     pub(super) fn arguments(&mut self, written: &'a [FunctionArg]) -> Result<Arguments> {

@@ -1,9 +1,9 @@
 //! CAST, and the names of types. An expression can have some types that no column can, such as `numeric(100)`.
 
 use super::without_parentheses;
-use crate::Binder;
 use crate::errors::{at, malformed, unsupported};
 use crate::scope::{folded, idents};
+use crate::{Binder, Domain};
 use model::Result;
 use model::interval::IntervalUnitName;
 use model::precision::DIGITS_MAX;
@@ -12,6 +12,7 @@ use scalar::table::CastContext;
 use scalar::{Base, Expr, Modifier, Type};
 use sql_syntax::types::{catalog_type, column_type, dimensions_and_element, spelling, user_type_name};
 use sqlparser::ast::{self, DataType, ExactNumberInfo, IntervalFields};
+use std::sync::Arc;
 
 /// The limit on the declared precision of a NUMERIC, and on the size of its scale.
 const NUMERIC_DIGITS_MAX: u64 = 1_000;
@@ -70,19 +71,33 @@ pub fn base_named(name: &str) -> Option<Type> {
 
 impl<'a> Binder<'a> {
     pub(super) fn cast(&mut self, operand: &'a ast::Expr, target: &DataType) -> Result<Expr> {
-        let (operand, target) = (without_parentheses(operand), self.data_type(target)?);
+        let (operand, (target, domain)) = (without_parentheses(operand), self.type_or_domain(target)?);
         let bound = match operand {
             ast::Expr::Array(array) if target.element().is_some() => self.array(array, Some(&target))?,
             _ => self.expr(operand)?,
         };
-        let result = self.coerce(bound, &target, CastContext::Explicit);
+        let result =
+            self.coerce(bound, &target, CastContext::Explicit).and_then(|it| self.constrained(it, domain.as_deref()));
         if let ast::Expr::Value(literal) = operand { result.map_err(at(literal.span)) } else { result }
     }
 
+    /// For a place that cannot apply the constraints of a domain.
     pub(crate) fn data_type(&self, written: &DataType) -> Result<Type> {
+        match self.type_or_domain(written)? {
+            (ty, None) => Ok(ty),
+            (_, Some(domain)) => Err(unsupported(format_args!("the domain {} in this place", domain.name))),
+        }
+    }
+
+    /// Returns the type of the values, and the domain of them or of their elements.
+    fn type_or_domain(&self, written: &DataType) -> Result<(Type, Option<Arc<Domain>>)> {
         let (dimensions, element) = dimensions_and_element(written);
-        let element = self.element_type(element)?;
-        Ok(if dimensions > 0 { element.array() } else { element })
+        let domain = user_type_name(element).map_or(Ok(None), |name| self.catalog.domain(&name))?;
+        let element = domain.as_ref().map_or_else(|| self.element_type(element), |it| Ok(it.base.clone()))?;
+        if dimensions > 0 && domain.is_some() && element.element().is_some() {
+            return Err(unsupported("an array of a domain whose base type is an array"));
+        }
+        Ok((if dimensions > 0 { element.array() } else { element }, domain))
     }
 
     fn element_type(&self, written: &DataType) -> Result<Type> {

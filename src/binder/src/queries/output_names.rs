@@ -4,6 +4,7 @@ use crate::expressions::{trim_function, without_parentheses};
 use crate::relation::{Subquery, SubqueryKind};
 use crate::scope::folded;
 use scalar::{Expr, Operation, Type};
+use sql_syntax::types::{dimensions_and_element, user_type_name};
 use sqlparser::ast::{self, AccessExpr};
 
 pub fn output_name(written: &ast::Expr, bound: &Expr, subqueries: &[Subquery]) -> String {
@@ -18,13 +19,25 @@ pub fn output_name(written: &ast::Expr, bound: &Expr, subqueries: &[Subquery]) -
     own_name(written, last_subquery.last()).unwrap_or_else(|| match without_parentheses(written) {
         E::Collate { expr, .. } => output_name(expr, bound, subqueries),
         E::CompoundFieldAccess { root, .. } => output_name(root, bound, subqueries),
-        E::Cast { .. } | E::TypedString(_) | E::Interval(_) => match bound.ty.element().unwrap_or(&bound.ty) {
-            Type::Enum(definition) => definition.name.clone(),
-            other => format!("{:#}", other.without_modifier()),
-        },
+        // The bound tree does not show a domain.
+        E::Cast { data_type, .. } => user_type_of(data_type).unwrap_or_else(|| type_name(&bound.ty)),
+        E::TypedString(_) | E::Interval(_) => type_name(&bound.ty),
         E::Case { .. } => "case".into(),
         _ => sql_syntax::UNNAMED_COLUMN.into(),
     })
+}
+
+fn type_name(ty: &Type) -> String {
+    match ty.element().unwrap_or(ty) {
+        Type::Enum(definition) => definition.name.clone(),
+        other => format!("{:#}", other.without_modifier()),
+    }
+}
+
+/// The name of an enum or a domain, without its schema.
+fn user_type_of(written: &ast::DataType) -> Option<String> {
+    let ast::DataType::Custom(name, _) = dimensions_and_element(written).1 else { return None };
+    user_type_name(written).and(name.0.last()?.as_ident().map(folded))
 }
 
 fn own_name(written: &ast::Expr, subquery: Option<&Subquery>) -> Option<String> {

@@ -5,13 +5,13 @@
 
 use super::target::{Generation, Target};
 use super::{Assignments, Given};
-use crate::Binder;
 use crate::errors::{at, malformed, mismatch, too_complex, unsupported};
 use crate::expressions::{argument_list, check_plain_call, is_keyword, without_parentheses};
 use crate::overloads::syntax_call;
 use crate::privileges::add_columns;
 use crate::relation::Computed;
 use crate::scope::Clause;
+use crate::{Binder, Domain};
 use model::Result;
 use scalar::{Base, ColumnId, Expr, Type};
 use sql_syntax::array_assignment::{part_and_value, several_subscripts_error};
@@ -62,7 +62,14 @@ impl<'a> Binder<'a> {
             self.assign(target, old_row, item, &mut columns).map_err(|error| at(name.span())(error))?;
         }
         add_columns(&mut self.needs(target).update, columns.keys().copied());
-        Ok(Assignments { records, values: columns.into_iter().map(|(position, it)| (position, it.value)).collect() })
+        let mut values = Vec::with_capacity(columns.len());
+        for (position, Assigned { value, parts }) in columns {
+            // A domain's constraints hold for the value with all its new parts. New elements have been checked.
+            let ty = &target.table.columns[position].ty;
+            let domain = target.domain(position).filter(|domain| parts == 0 || !domain.is_element_of(ty));
+            values.push((position, value.map(|value| self.constrained(value, domain)).transpose()?));
+        }
+        Ok(Assignments { records, values })
     }
 
     /// Binds the value of `SET (a, b) = ...`.
@@ -119,7 +126,8 @@ impl<'a> Binder<'a> {
             (Some(value), part) => {
                 // As in PostgreSQL, this reading of the column needs no privilege.
                 let old = earlier.and_then(|earlier| earlier.value).unwrap_or_else(|| self.column(old_row[position]));
-                Some(self.with_part(old, part, value, &column.name)?)
+                let domain = target.domain(position).filter(|domain| domain.is_element_of(&column.ty));
+                Some(self.with_part(old, part, value, &column.name, domain)?)
             }
         };
         let generation = target.rules.generated.get(&position);
@@ -130,8 +138,15 @@ impl<'a> Binder<'a> {
         Ok(())
     }
 
-    /// Returns `whole` with `value` in place of a part.
-    fn with_part(&mut self, whole: Expr, part: &'a [AccessExpr], value: Expr, column: &str) -> Result<Expr> {
+    /// Returns `whole` with `value` in place of a part. `domain` is that of its elements.
+    fn with_part(
+        &mut self,
+        whole: Expr,
+        part: &'a [AccessExpr],
+        value: Expr,
+        column: &str,
+        domain: Option<&Domain>,
+    ) -> Result<Expr> {
         let subscript = |step: &'a AccessExpr| match step {
             AccessExpr::Subscript(subscript) => Ok(subscript),
             AccessExpr::Dot(_) => Err(mismatch(format!("column \"{column}\" has no fields to assign to"))),
@@ -157,7 +172,7 @@ impl<'a> Binder<'a> {
             (Some(_), [_]) => return Err(unsupported("a slice with a stride")),
             (Some(_), _) => return Err(several_subscripts_error()),
         };
-        let value = self.assigned(value, part_type, column)?;
+        let value = self.assigned(value, part_type, column).and_then(|value| self.constrained(value, domain))?;
         syntax_call(id, [whole, value].into_iter().chain(operands).collect(), ty)
     }
 }

@@ -142,7 +142,7 @@ impl<'a> Binder<'a> {
                         Err(target.generated_error(*position).with_hint("add OVERRIDING SYSTEM VALUE"))
                     }
                     (Some(_), Some(Overriding::UserValue)) => Ok(None),
-                    _ => Ok(Some(value)),
+                    _ => self.constrained(value, target.domain(*position)).map(Some),
                 }
             };
             values.push(value.map_or(Ok(None), cast).map_err(at(span))?);

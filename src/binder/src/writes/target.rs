@@ -5,7 +5,7 @@ use crate::errors::{at, invalid, malformed, mismatch, unsupported};
 use crate::privileges::TablePrivileges;
 use crate::queries::NamedFactor;
 use crate::scope::{FromItem, folded, folded_parts, idents, no_such_column};
-use crate::{Binder, TableDescription};
+use crate::{Binder, Domain, TableDescription};
 use model::{Error, Result, sqlstate};
 use scalar::table::CastContext;
 use scalar::{ColumnId, Expr, Type};
@@ -18,6 +18,8 @@ use std::sync::Arc;
 pub struct WriteRules {
     /// By the position of the column.
     pub generated: BTreeMap<usize, Generation>,
+    /// By the position of the column. For an array of a domain it is that of the elements.
+    pub domains: BTreeMap<usize, Arc<Domain>>,
     /// With the primary key.
     pub unique_keys: Vec<UniqueKey>,
     /// The names of its CHECKs and foreign keys.
@@ -67,6 +69,10 @@ impl Target {
             None => Err(no_such_column(&wanted, known)),
         };
         found.map_err(at(first.span))
+    }
+
+    pub fn domain(&self, position: usize) -> Option<&Domain> {
+        self.rules.domains.get(&position).map(|domain| &**domain)
     }
 
     pub fn generated_error(&self, position: usize) -> Error {

@@ -39,6 +39,7 @@ pub enum Action {
 }
 
 /// A value of the column's type, or None for its default. That of a generated column is its expression.
+/// A value has the constraints of the column's domain written out, and the executor applies them to a default.
 pub type NewValue = Option<Expr>;
 
 /// The rows to insert for each row of the input. The other columns get their defaults.

@@ -1,5 +1,6 @@
 //! A session on the binder alone, for tests and the example. It has definitions, and evaluates expressions.
 
+mod domains;
 pub mod parse;
 mod tables;
 mod views;
@@ -7,7 +8,7 @@ mod views;
 use binder::privileges::TablePrivileges;
 use binder::relation::{BoundQuery, Relation, Step};
 use binder::writes::WriteRules;
-use binder::{Binder, Catalog, TableDescription, ViewDescription};
+use binder::{Binder, Catalog, Domain, TableDescription, ViewDescription};
 use model::enums::EnumDefinition;
 use model::{Result, Value};
 use postgres::datetime::DateOrder;
@@ -27,6 +28,7 @@ pub struct Session {
     tables: Vec<tables::Table>,
     views: Vec<Arc<ViewDescription>>,
     enums: Vec<EnumDefinition>,
+    domains: Vec<Arc<Domain>>,
 }
 
 impl Catalog for Session {
@@ -43,6 +45,10 @@ impl Catalog for Session {
         self.tables.iter().rfind(|it| it.description.name == table.name).map(|it| it.rules.clone())
     }
 
+    fn domain(&self, name: &str) -> Result<Option<Arc<Domain>>> {
+        Ok(self.domains.iter().rfind(|it| it.name == without_schema(name)).cloned())
+    }
+
     fn user_type(&self, name: &str) -> Option<Type> {
         self.enums.iter().rfind(|it| it.name == without_schema(name)).map(|it| Type::Enum(it.clone().intern()))
     }
@@ -53,7 +59,14 @@ impl Session {
         let style =
             Style { date_order: Some(DateOrder::Mdy), now_us: Some(postgres::session::now_us()), ..Style::default() };
         let mood = EnumDefinition { name: "mood".into(), labels: ["sad", "ok", "happy"].map(Into::into).into() };
-        Self { style, search_path: vec![HOME_SCHEMA.into()], tables: Vec::new(), views: Vec::new(), enums: vec![mood] }
+        Self {
+            style,
+            search_path: vec![HOME_SCHEMA.into()],
+            tables: Vec::new(),
+            views: Vec::new(),
+            enums: vec![mood],
+            domains: Vec::new(),
+        }
     }
 
     /// The names in the catalog that a written one can mean.

@@ -46,7 +46,7 @@ mod parentheses {
 use model::{Code, Error, Result};
 use sql_syntax::dialect::PicodataDialect;
 use sql_syntax::writes::{DetachedClauses, IndexTarget, take_overriding};
-use sqlparser::ast::{Query, Statement};
+use sqlparser::ast::{ColumnDef, ObjectName, Query, Statement};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
@@ -91,6 +91,14 @@ fn is_merge(tokens: &[TokenWithSpan]) -> bool {
 
 pub fn definition(text: &str) -> Result<Statement> {
     parse_all(tokens_of(text)?, |parser| parser.parse_statement())
+}
+
+pub fn column(text: &str) -> Result<ColumnDef> {
+    parse_all(tokens_of(text)?, |parser| parser.parse_column_def())
+}
+
+pub fn name(text: &str) -> Result<ObjectName> {
+    parse_all(tokens_of(text)?, |parser| parser.parse_object_name(false))
 }
 
 /// Parses a query or a write.

@@ -28,8 +28,11 @@ fn key_parts(columns: &[IndexColumn]) -> Vec<ast::Expr> {
 }
 
 impl Session {
-    /// Runs CREATE TABLE, CREATE VIEW, CREATE UNIQUE INDEX or CREATE TYPE for an enum.
+    /// Runs CREATE TABLE, CREATE VIEW, CREATE UNIQUE INDEX, CREATE DOMAIN or CREATE TYPE for an enum.
     pub(super) fn create(&mut self, text: &str) -> Result<()> {
+        if let Some(rest) = text.strip_prefix("CREATE DOMAIN ") {
+            return self.create_domain(rest);
+        }
         match parse::definition(text)? {
             Statement::CreateTable(table) => self.create_table(&table),
             Statement::CreateView(view) => {
@@ -64,7 +67,7 @@ impl Session {
             .ok_or_else(|| Error::new(Code::NoSuchTable, name))
     }
 
-    fn stored(&self, expr: &ast::Expr, table: &TableDescription, ty: Option<&Type>) -> Result<Expr> {
+    pub(super) fn stored(&self, expr: &ast::Expr, table: &TableDescription, ty: Option<&Type>) -> Result<Expr> {
         Binder::new(self, &self.style, Vec::new()).bind_expression(expr, table, ty)
     }
 
@@ -85,7 +88,8 @@ impl Session {
             keys.push((written.map_or(default, |it| fold_case(it).text), parts, is_primary));
         };
         for (position, column) in table.columns.iter().enumerate() {
-            let ty = self.bind(&format!("SELECT NULL::{}", column.data_type))?.query.fields().remove(0).ty;
+            let (ty, domain) = self.declared(&column.data_type)?;
+            rules.domains.extend(domain.map(|domain| (position, domain)));
             description.columns.push(Field { name: fold_case(&column.name).text, ty });
             let itself = || vec![ast::Expr::Identifier(column.name.clone())];
             for ast::ColumnOptionDef { name, option } in &column.options {

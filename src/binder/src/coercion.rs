@@ -128,6 +128,7 @@ impl Binder<'_> {
             (Some(Value::Text(text)), Type::Base(_, Modifier::LastUnit(unit))) => {
                 Expr::constant(model::interval::parse(text, *unit)?.into_value(), ty)
             }
+            (Some(Value::Text(text)), Type::Base(Base::REGCLASS, _)) => self.sequence_constant(text)?,
             (Some(Value::Text(text)), _) => Expr::constant(text_format::read(text, &ty, self.style)?, ty),
             _ => Expr { ty, ..expr },
         })

@@ -26,7 +26,7 @@ mod scope;
 pub mod writes;
 
 pub use domains::Domain;
-pub use overloads::{RoutineDescription, RoutineParameter};
+pub use overloads::{ResultShape, RoutineDescription, RoutineParameter};
 pub use queries::ViewDescription;
 
 use model::{Result, sqlstate};
@@ -65,6 +65,14 @@ pub trait Catalog {
     /// The users' functions that a call with this name can mean. None means a built-in function.
     fn routines(&self, _name: &ast::ObjectName) -> Result<Vec<RoutineDescription>> {
         Ok(Vec::new())
+    }
+    /// Tells more about the result of a function, by the number that `routines` has given it.
+    fn result_shape(&self, _routine: usize) -> ResultShape {
+        ResultShape::default()
+    }
+    /// Finds the OID of a sequence by its stored name.
+    fn sequence(&self, _name: &str) -> Option<u32> {
+        None
     }
 }
 

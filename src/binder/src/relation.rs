@@ -134,6 +134,7 @@ pub enum Step {
     /// Adds a column that is true, until an outer join above makes it NULL. It is needed only if it `is_used`.
     Mark(ColumnId),
     /// Repeats each row for the rows of set-returning calls. They advance together, and shorter ones give NULL.
+    /// Each call has the type of one row, and evaluates to an array of all.
     Expand {
         calls: Vec<Computed>,
         ordinality: Option<ColumnId>,

@@ -8,7 +8,7 @@
 //! | `DESCRIBE query` | the types of its parameters, and the names and types of its columns |
 //! | `PREPARE statement` | the same, and the privileges that it needs; also the errors that PostgreSQL's planner finds |
 //! | `RUN write` | the types and values of its RETURNING |
-//! | SET, DISCARD ALL; CREATE of a table, a view, a unique index, an enum or a domain | none |
+//! | SET, DISCARD ALL, CREATE | none |
 
 mod session;
 

@@ -80,6 +80,11 @@ fn a_violation_names_the_domain_and_its_first_broken_constraint() {
 }
 
 #[test]
+fn calls_for_the_host_have_these_trees() {
+    goldenscript::run(&mut session(), "tests/trees/calls").unwrap();
+}
+
+#[test]
 fn locking_clauses_have_these_trees() {
     goldenscript::run(&mut session(), "tests/trees/locks").unwrap();
 }

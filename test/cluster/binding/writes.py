@@ -48,11 +48,13 @@ VIEWS = f"""
     SELECT format('CREATE VIEW %I.%I %s AS %s', schema, relname,
         'WITH (' || array_to_string(reloptions, ', ') || ')', pg_get_viewdef(t.oid))
     FROM pg_class t JOIN {SCHEMAS} ON schemas.oid = relnamespace WHERE relkind = 'v' ORDER BY t.oid"""
+SEQUENCES = "SELECT format('CREATE SEQUENCE %I', relname) FROM pg_class WHERE relkind = 'S' ORDER BY oid"
 SEARCH_PATH = "SELECT 'SET search_path = ' || array_to_string('pg_temp'::name || current_schemas(false), ', ')"
 
 
 def _definitions(reference):
-    return [line for query in [SEARCH_PATH, ENUMS, DOMAINS, TABLES, INDEXES, VIEWS] for [line] in reference.rows(query)]
+    queries = [SEARCH_PATH, ENUMS, DOMAINS, SEQUENCES, TABLES, INDEXES, VIEWS]
+    return [line for query in queries for [line] in reference.rows(query)]
 
 
 def _calls_own_function(text, functions):

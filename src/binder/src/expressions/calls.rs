@@ -13,7 +13,7 @@ use crate::scope::{Clause, folded, idents};
 use crate::{Binder, Domain};
 use model::{Code, Error, Result, Value, sqlstate};
 use scalar::table::{CastContext, Kind};
-use scalar::{Base, Expr, Modifier, Operation, Type, builtins};
+use scalar::{Base, Expr, Modifier, Type, builtins};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments, Spanned};
 use std::sync::Arc;
 
@@ -78,7 +78,12 @@ impl<'a> Binder<'a> {
             let name = function.name.to_string();
             check_plain_call(function, &name)?;
             let arguments = self.arguments(argument_list(function)?)?;
-            return self.routine_call(&name, &routines, arguments);
+            let call = self.routine_call(&name, &routines, arguments)?;
+            if matches!(call.ty, Type::Base(Base::RECORD, _)) {
+                let error = unsupported("a record without declared columns outside FROM");
+                return Err(error.with_hint("call the function in FROM, and list its columns"));
+            }
+            return self.value_of_call(call);
         }
         let name = function_name(&function.name)?;
         if is_aggregate_or_window(&name) {
@@ -92,10 +97,7 @@ impl<'a> Binder<'a> {
             _ => self.plain_call(&name, argument_list(function)?)?,
         };
         check_plain_call(function, &name)?;
-        match call.operation {
-            Operation::Call(entry) if entry.signature.returns_set => self.set_call(call),
-            _ => Ok(call),
-        }
+        self.value_of_call(call)
     }
 
     /// Binds the call of a function that reads one row. It may return a set.
@@ -107,7 +109,7 @@ impl<'a> Binder<'a> {
             let text = self.expr(text)?;
             return self.call(name, [text, untyped(form.value.to_uppercase())]);
         }
-        let mut arguments = self.arguments(written)?;
+        let mut arguments = self.arguments_of(name, written)?;
         if arguments.names.is_empty() && !arguments.is_variadic {
             if CONDITIONALS.contains(&name) {
                 return self.conditional(name, arguments.values);
@@ -142,7 +144,7 @@ impl<'a> Binder<'a> {
         })
     }
 
-    pub(super) fn arguments(&mut self, written: &'a [FunctionArg]) -> Result<Arguments> {
+    pub(crate) fn arguments(&mut self, written: &'a [FunctionArg]) -> Result<Arguments> {
         let mut arguments = Arguments::default();
         for argument in written {
             let value = match argument {
@@ -178,11 +180,16 @@ impl<'a> Binder<'a> {
     }
 
     /// Takes a set-returning call out of its expression.
-    fn set_call(&mut self, call: Expr) -> Result<Expr> {
+    fn value_of_call(&mut self, call: Expr) -> Result<Expr> {
+        if !self.result_shape(&call).is_set {
+            return Ok(call);
+        }
         if !matches!(self.level.clause, Clause::Select | Clause::GroupBy) {
             return Err(unsupported(format_args!("a set-returning function in {}", self.level.clause.name())));
         }
-        if let Some(equal) = self.level.set_calls.iter().find(|it| it.value == call && is_repeatable(&call)) {
+        // A key of GROUP BY means the equal call in the select list, even a volatile one.
+        let may_share = self.level.clause == Clause::GroupBy || is_repeatable(&call);
+        if let Some(equal) = self.level.set_calls.iter().find(|it| may_share && it.value == call) {
             return Ok(self.column(equal.column));
         }
         let column = self.new_column(call.ty.clone());

@@ -8,6 +8,7 @@ mod conditionals;
 mod containers;
 mod keyword_calls;
 mod literals;
+mod sequences;
 mod subqueries;
 mod windows;
 

@@ -5,7 +5,7 @@ mod ranking;
 mod routines;
 
 pub use polymorphism::array_of;
-pub use routines::{RoutineDescription, RoutineParameter};
+pub use routines::{ResultShape, RoutineDescription, RoutineParameter};
 
 use crate::Binder;
 use crate::coercion::check_same_fields;

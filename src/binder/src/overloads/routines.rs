@@ -4,9 +4,9 @@ use super::{Arguments, resolve_call};
 use crate::Binder;
 use model::{Error, Result};
 use scalar::table::{Parameter, Pattern, Signature};
-use scalar::{Expr, Operation, Type};
+use scalar::{Entry, Expr, Operation, Type};
 
-/// A user's function that returns one value.
+/// A user's function.
 pub struct RoutineDescription {
     /// Identifies it in `Operation::Routine`.
     pub number: usize,
@@ -14,7 +14,17 @@ pub struct RoutineDescription {
     pub parameters: Vec<RoutineParameter>,
     /// Whether the last parameter is an array that collects the remaining arguments.
     pub is_variadic: bool,
+    /// That of one row. A table's row or several OUT parameters are a `Type::Record`. `Base::RECORD` leaves the columns
+    /// to each call, whose node then has their types.
     pub result: Type,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct ResultShape {
+    /// Whether the function returns rows. It is then called only by `Step::Expand`, and its value is an array of them.
+    pub is_set: bool,
+    /// The name of its only OUT parameter, which is that of its column in FROM.
+    pub column_name: Option<String>,
 }
 
 pub struct RoutineParameter {
@@ -43,6 +53,17 @@ impl RoutineDescription {
 }
 
 impl Binder<'_> {
+    /// Describes the result of a built-in or a user's function.
+    pub(crate) fn result_shape(&self, call: &Expr) -> ResultShape {
+        match call.operation {
+            Operation::Call(Entry { signature, .. }) => {
+                ResultShape { is_set: signature.returns_set, column_name: signature.result_name.clone() }
+            }
+            Operation::Routine(number) => self.catalog.result_shape(number),
+            _ => ResultShape::default(),
+        }
+    }
+
     pub(crate) fn routine_call(
         &mut self,
         name: &str,

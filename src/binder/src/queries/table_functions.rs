@@ -5,15 +5,10 @@ use crate::Binder;
 use crate::errors::{at, malformed};
 use crate::expressions::function_name;
 use crate::relation::{Computed, Relation, Step};
-use crate::scope::{FromItem, NamedColumn, folded};
+use crate::scope::{FromItem, NamedColumn, folded, folded_parts};
 use model::{Result, Value};
-use scalar::table::Signature;
 use scalar::{Base, Expr, Field, Operation, Type};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, Spanned, TableAlias};
-
-fn signature(call: &Expr) -> Option<&'static Signature> {
-    if let Operation::Call(entry) = call.operation { Some(&entry.signature) } else { None }
-}
 
 impl<'a> Binder<'a> {
     pub(super) fn table_function(
@@ -23,16 +18,24 @@ impl<'a> Binder<'a> {
         has_ordinality: bool,
         alias: Option<&TableAlias>,
     ) -> Result<(Relation, FromItem)> {
-        let name = function_name(written)?;
+        let routines = self.catalog.routines(written)?;
+        let name = match folded_parts(written)?.pop() {
+            Some(last) if !routines.is_empty() => last,
+            _ => function_name(written)?,
+        };
         let plain = |it: &'a FunctionArg| {
             if let FunctionArg::Unnamed(FunctionArgExpr::Expr(it)) = it { Some(it) } else { None }
         };
-        if let ("unnest", 2.., Some(arrays)) =
-            (name.as_str(), arguments.len(), arguments.iter().map(plain).collect::<Option<Vec<_>>>())
+        if let ("unnest", 2.., [], Some(arrays)) =
+            (name.as_str(), arguments.len(), &routines[..], arguments.iter().map(plain).collect::<Option<Vec<_>>>())
         {
             return self.unnest(arrays, has_ordinality, alias);
         }
-        let mut call = self.plain_call(&name, arguments).map_err(|error| at(written.span())(error))?;
+        let call = match routines.is_empty() {
+            true => self.plain_call(&name, arguments),
+            false => self.arguments(arguments).and_then(|it| self.routine_call(&written.to_string(), &routines, it)),
+        };
+        let mut call = call.map_err(|error| at(written.span())(error))?;
         if matches!(call.ty, Type::Base(Base::RECORD, _)) {
             call.ty = self.defined_record(alias)?;
         } else {
@@ -72,7 +75,7 @@ impl<'a> Binder<'a> {
         has_ordinality: bool,
         alias: Option<&TableAlias>,
     ) -> (Relation, FromItem) {
-        let returns_set = calls.iter().filter_map(signature).any(|signature| signature.returns_set);
+        let returns_set = calls.iter().any(|call| self.result_shape(call).is_set);
         let default_name =
             alias.filter(|_| calls.len() == 1).map_or_else(|| name.to_owned(), |alias| folded(&alias.name));
         let (mut results, mut fields, mut columns) = (Vec::new(), Vec::new(), Vec::new());
@@ -88,7 +91,7 @@ impl<'a> Binder<'a> {
                     columns.push(NamedColumn { name, id });
                 }
             } else {
-                let name = signature(&value).and_then(|it| it.result_name.as_ref()).unwrap_or(&default_name).clone();
+                let name = self.result_shape(&value).column_name.unwrap_or_else(|| default_name.clone());
                 columns.push(NamedColumn { name, id: column });
             }
             results.push(Computed { column, value });

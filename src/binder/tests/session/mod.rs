@@ -1,6 +1,7 @@
 //! A session on the binder alone, for tests and the example. It has definitions, and evaluates expressions.
 
 mod domains;
+mod functions;
 pub mod parse;
 mod tables;
 mod views;
@@ -8,7 +9,7 @@ mod views;
 use binder::privileges::TablePrivileges;
 use binder::relation::{BoundQuery, Relation, Step};
 use binder::writes::WriteRules;
-use binder::{Binder, Catalog, Domain, TableDescription, ViewDescription};
+use binder::{Binder, Catalog, Domain, ResultShape, RoutineDescription, TableDescription, ViewDescription};
 use model::enums::EnumDefinition;
 use model::{Result, Value};
 use postgres::datetime::DateOrder;
@@ -29,6 +30,9 @@ pub struct Session {
     views: Vec<Arc<ViewDescription>>,
     enums: Vec<EnumDefinition>,
     domains: Vec<Arc<Domain>>,
+    functions: Vec<functions::Function>,
+    /// The OID of each is its position, from 1.
+    sequences: Vec<String>,
 }
 
 impl Catalog for Session {
@@ -49,6 +53,18 @@ impl Catalog for Session {
         Ok(self.domains.iter().rfind(|it| it.name == without_schema(name)).cloned())
     }
 
+    fn routines(&self, name: &ObjectName) -> Result<Vec<RoutineDescription>> {
+        Ok(self.functions_named(name))
+    }
+
+    fn result_shape(&self, routine: usize) -> ResultShape {
+        self.functions[routine].shape.clone()
+    }
+
+    fn sequence(&self, name: &str) -> Option<u32> {
+        (1..).zip(&self.sequences).find(|(_, known)| *known == without_schema(name)).map(|(oid, _)| oid)
+    }
+
     fn user_type(&self, name: &str) -> Option<Type> {
         self.enums.iter().rfind(|it| it.name == without_schema(name)).map(|it| Type::Enum(it.clone().intern()))
     }
@@ -66,6 +82,8 @@ impl Session {
             views: Vec::new(),
             enums: vec![mood],
             domains: Vec::new(),
+            functions: Vec::new(),
+            sequences: Vec::new(),
         }
     }
 

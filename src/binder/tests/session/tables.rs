@@ -28,7 +28,7 @@ fn key_parts(columns: &[IndexColumn]) -> Vec<ast::Expr> {
 }
 
 impl Session {
-    /// Runs CREATE TABLE, CREATE VIEW, CREATE UNIQUE INDEX, CREATE DOMAIN or CREATE TYPE for an enum.
+    /// Runs CREATE of a table, a view, a unique index, an enum, a domain, a sequence or a function.
     pub(super) fn create(&mut self, text: &str) -> Result<()> {
         if let Some(rest) = text.strip_prefix("CREATE DOMAIN ") {
             return self.create_domain(rest);
@@ -37,6 +37,11 @@ impl Session {
             Statement::CreateTable(table) => self.create_table(&table),
             Statement::CreateView(view) => {
                 self.create_view(view);
+                Ok(())
+            }
+            Statement::CreateFunction(function) => self.create_function(function),
+            Statement::CreateSequence { name, .. } => {
+                self.sequences.push(last_part(&name));
                 Ok(())
             }
             Statement::CreateType {

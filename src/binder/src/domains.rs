@@ -18,8 +18,8 @@ pub struct Domain {
     pub name: String,
     pub base: Type,
     pub is_nullable: bool,
-    /// By their names, which is the order in which they apply. Each is as `Binder::bind_expression` returns it for a row
-    /// whose only column is VALUE.
+    /// By their names, which is the order in which they apply. Each is as `Binder::bind_expression` returns it for a
+    /// row whose only column is VALUE.
     pub checks: BTreeMap<String, Expr>,
 }
 
@@ -57,7 +57,7 @@ fn substitute(expr: &mut Expr, value: &Expr, own: &Expr) {
 }
 
 impl Binder<'_> {
-    /// Applies the constraints of a domain, if there is one, to a value of its base type or to each element of an array.
+    /// Applies a domain's constraints, if there is one, to a value of its base type or to each element of an array.
     pub(crate) fn constrained(&mut self, value: Expr, domain: Option<&Domain>) -> Result<Expr> {
         let Some(domain) = domain.filter(|it| !it.is_nullable || !it.checks.is_empty()) else { return Ok(value) };
         let (checked, ty) = (subject(&domain.base), &domain.base);

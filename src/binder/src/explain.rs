@@ -5,7 +5,7 @@ use crate::privileges::TablePrivileges;
 use crate::relation::{
     AggregateCall, BoundQuery, Computed, FrameBound, Query, Relation, RowLock, SortKey, Source, Step, WindowCall,
 };
-use crate::writes::{Action, Assignments, NewValue, Write};
+use crate::writes::{Action, Assignments, ConflictAction, NewValue, Write};
 use std::fmt::{self, Display, Formatter};
 
 fn list<T: Display>(items: impl IntoIterator<Item = T>) -> String {
@@ -93,8 +93,8 @@ impl Display for Step {
             Self::Barrier => f.write_str("Barrier"),
             Self::Lock(locks) => write!(f, "Lock {}", list(locks)),
             Self::Write(write) => {
-                let Write { table, old_row, returned_row, action } = &**write;
-                let rows = clause("old", old_row) + &clause("returned", returned_row);
+                let Write { table, old_row, returned_row, xmax, action } = &**write;
+                let rows = clause("old", old_row) + &clause("returned", returned_row) + &clause("xmax", xmax);
                 write!(f, "Write {}{rows}: {}", table.name, action_text(action, table))
             }
         }
@@ -126,11 +126,15 @@ fn action_text(action: &Action, table: &TableDescription) -> String {
         Action::Insert(new, conflict) => {
             let rows = list(new.rows.iter().map(|row| format!("[{}]", list(row.iter().map(value_text)))));
             let conflict = conflict.iter().map(|conflict| {
-                let action = conflict.update.as_ref().map_or("nothing".into(), |it| {
-                    update_text(&it.assignments, table)
-                        + &clause("where", &it.condition)
-                        + &clause("excluded", &it.excluded)
-                });
+                let action = match &conflict.action {
+                    ConflictAction::Nothing => "nothing".into(),
+                    ConflictAction::Replace => "replace".into(),
+                    ConflictAction::Update(it) => {
+                        update_text(&it.assignments, table)
+                            + &clause("where", &it.condition)
+                            + &clause("excluded", &it.excluded)
+                    }
+                };
                 format!("; on conflict [{}] {action}", list(&conflict.arbiters))
             });
             format!("insert ({}) {rows}{}", column_names(table, &new.positions), list(conflict))

@@ -103,6 +103,8 @@ pub struct Binder<'a> {
     role: Option<String>,
     /// None where writes are refused.
     detached: Option<&'a sql_syntax::writes::DetachedClauses>,
+    /// Whether the DO NOTHING of the statement's INSERT stands for DO REPLACE.
+    replaces: bool,
     level: Level<'a>,
     /// The enclosing levels, outermost first.
     outer_levels: Vec<Level<'a>>,
@@ -127,6 +129,7 @@ impl<'a> Binder<'a> {
             views: Vec::new(),
             role: None,
             detached: None,
+            replaces: false,
             level: Level::default(),
             outer_levels: Vec::new(),
             references: Vec::new(),

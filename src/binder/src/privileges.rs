@@ -1,4 +1,4 @@
-//! The privileges that a statement needs on its tables and views. The binder only lists them: it does not know the user.
+//! The privileges that a statement needs on its tables and views. The binder knows no user, and only lists them.
 //!
 //! As in PostgreSQL, a column counts as read wherever the statement names it, even in an output that nothing uses. The
 //! target of a write needs SELECT only for such columns: `UPDATE t SET a = 1` needs none.

@@ -160,7 +160,7 @@ pub enum Step {
         count: Option<Expr>,
         with_ties: bool,
     },
-    /// Ends a view that hides rows. No expression above it may see those, unless it can neither fail nor have an effect.
+    /// Ends a view that hides rows. An expression above it that can fail, or has an effect, must not see those.
     Barrier,
     /// Locks the stored rows from which each row comes. Their scans may be in subqueries in FROM.
     Lock(Vec<RowLock>),

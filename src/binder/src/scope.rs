@@ -22,6 +22,8 @@ pub struct FromItem {
     /// That of a table or a view without an alias, which can also be named with its schema.
     pub stored_name: Option<String>,
     pub columns: Vec<NamedColumn>,
+    /// Those that are neither in `*` nor in its whole row.
+    pub system_columns: Vec<NamedColumn>,
     /// Whether it is part of a join. Then that has its columns, and these are only found by a qualified name.
     pub is_joined: bool,
     /// Whether it is a function of one column, whose name alone means that column and not a record.
@@ -32,7 +34,15 @@ pub struct FromItem {
 
 impl FromItem {
     pub fn new(name: Option<String>, columns: Vec<NamedColumn>) -> Self {
-        Self { name, stored_name: None, columns, is_joined: false, is_scalar: false, mark: None }
+        Self {
+            name,
+            stored_name: None,
+            columns,
+            system_columns: Vec::new(),
+            is_joined: false,
+            is_scalar: false,
+            mark: None,
+        }
     }
 }
 
@@ -190,7 +200,8 @@ impl<'a> Binder<'a> {
     fn unqualified_name(&mut self, ident: &Ident) -> Result<Expr> {
         let name = folded(ident);
         let found = self.levels().find_map(|(number, level)| {
-            find_column(exposed_columns(&level.items), &name).transpose().map(|id| (number, id))
+            let system = level.items.iter().flat_map(|item| &item.system_columns);
+            find_column(exposed_columns(&level.items).chain(system), &name).transpose().map(|id| (number, id))
         });
         match (found, self.item(&[ident])) {
             (Some((level, id)), _) => Ok(self.refer_to(level, id?)),
@@ -205,7 +216,8 @@ impl<'a> Binder<'a> {
     fn qualified_name(&mut self, table: &[&Ident], name: &str) -> Result<Expr> {
         let (level, item) = self.item(table)?;
         let known = item.columns.iter().map(|column| column.name.as_str());
-        let id = find_column(&item.columns, name)?.ok_or_else(|| no_such_column(name, known))?;
+        let id = find_column(item.columns.iter().chain(&item.system_columns), name)?
+            .ok_or_else(|| no_such_column(name, known))?;
         Ok(self.refer_to(level, id))
     }
 

@@ -85,6 +85,11 @@ fn calls_for_the_host_have_these_trees() {
 }
 
 #[test]
+fn upserts_have_these_trees() {
+    goldenscript::run(&mut session(), "tests/trees/upserts").unwrap();
+}
+
+#[test]
 fn locking_clauses_have_these_trees() {
     goldenscript::run(&mut session(), "tests/trees/locks").unwrap();
 }
@@ -148,6 +153,11 @@ fn an_expression_alone_reads_one_row() {
     {
         assert_eq!(expression(text, None).unwrap_err().sqlstate(), sqlstate, "{text}");
     }
+}
+
+#[test]
+fn a_national_literal_is_left_to_the_routine_that_has_it() {
+    assert_eq!(expression("N'a'", None).unwrap_err().sqlstate(), "0A000");
 }
 
 #[test]

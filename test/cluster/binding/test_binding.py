@@ -74,7 +74,7 @@ def test_writes_of_the_sql_files(expressions):
         comparison = Comparison(expressions.binder, own)
         for path in sorted(writes.FILES.glob("*.slt")):
             writes.compare_file(comparison, path)
-    check(comparison, 0.9)
+    check(comparison, 0.99)
 
 
 def test_tpch(planned):

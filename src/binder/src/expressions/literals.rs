@@ -4,6 +4,7 @@ use super::casts::interval_modifier;
 use super::without_parentheses;
 use crate::Binder;
 use crate::errors::{at, invalid, unsupported};
+use crate::scope::Clause;
 use model::interval::IntervalUnitName;
 use model::{Result, Value, sqlstate};
 use scalar::call::IntoValue;
@@ -53,6 +54,10 @@ impl<'a> Binder<'a> {
             // These are bits in PostgreSQL, but have always been bytes here, as in the standard.
             V::HexStringLiteral(digits) => {
                 self.coerce(untyped(format!("\\x{digits}")), &Base::BYTEA.into(), CastContext::Explicit)
+            }
+            // Outside a statement this stays refused: routines have always read it as text, and evaluate it so.
+            V::NationalStringLiteral(text) if self.level.clause != Clause::Standalone => {
+                self.coerce(untyped(text), &Base::BPCHAR.into(), CastContext::Explicit)
             }
             V::Placeholder(name) => self.parameter(name),
             _ => Err(unsupported("this kind of literal")),

@@ -45,7 +45,7 @@ pub fn check_no_types(alias: Option<&ast::TableAlias>) -> Result<()> {
     Ok(())
 }
 
-/// Refuses two items of one name, of which one is among the first `count`. Two tables of different schemas may share it.
+/// Refuses two items of one name, of which one is among the first `count`, unless they are tables of two schemas.
 pub fn check_distinct_names(items: &[FromItem], count: usize) -> Result<()> {
     let (earlier, later) = items.split_at(count);
     let is_repeated = |item: &&FromItem| {
@@ -74,8 +74,8 @@ impl<'a> Binder<'a> {
 
     /// None for another kind of item, and for one with a clause of another dialect.
     ///
-    /// Tables do not inherit, so ONLY changes nothing. The front end removes it, except before a parenthesis and after a
-    /// comma. The word is not reserved here, so it is a name where something has that name.
+    /// Tables do not inherit, so ONLY changes nothing. The front end removes it, except before a parenthesis and after
+    /// a comma. The word is not reserved here, so it is a name where something has that name.
     pub(crate) fn named_factor<'f>(&self, factor: &'f TableFactor) -> Result<Option<NamedFactor<'f>>> {
         let TableFactor::Table {
             name,

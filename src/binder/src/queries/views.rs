@@ -1,7 +1,8 @@
 //! Views. Each use of one becomes a subquery in FROM.
 //!
-//! Its query gets a binder of its own, which adds to the statement's columns and counts toward its limits, but sees none
-//! of its names or parameters. The user needs privileges on the view, and its owner on the relations that it reads.
+//! Its query gets a binder of its own, which adds to the statement's columns and counts toward its limits, but sees
+//! none of its names or parameters. The user needs privileges on the view, and its owner on the relations that it
+//! reads.
 
 use super::locking::ItemKind;
 use crate::errors::invalid;

@@ -4,7 +4,7 @@
 //! WHERE after the list from which its predicate follows.
 
 use super::target::{Target, UniqueKey};
-use super::{ConflictUpdate, OnConflict};
+use super::{ConflictAction, ConflictUpdate, OnConflict};
 use crate::Binder;
 use crate::errors::{at, invalid, malformed, unsupported};
 use crate::privileges::add_columns;
@@ -22,6 +22,12 @@ fn renumber(expr: &mut Expr, row: &[ColumnId]) {
         *id = ColumnId(position);
     }
     expr.operands.iter_mut().for_each(|operand| renumber(operand, row));
+}
+
+fn primary_key(target: &Target) -> Option<&UniqueKey> {
+    let columns = || target.table.primary_key.iter().map(|position| Operation::Column(ColumnId(*position)));
+    let mut constraints = target.rules.unique_keys.iter().filter(|key| key.is_constraint);
+    constraints.find(|key| key.parts.iter().map(|part| part.operation.clone()).eq(columns()))
 }
 
 fn key_of_constraint<'t>(target: &'t Target, written: &ast::ObjectName) -> Result<&'t UniqueKey> {
@@ -47,6 +53,9 @@ impl<'a> Binder<'a> {
         let OnInsert::OnConflict(ast::OnConflict { conflict_target, action }) = written else {
             return Err(unsupported("ON DUPLICATE KEY").with_hint("write ON CONFLICT"));
         };
+        if self.replaces && *action == OnConflictAction::DoNothing {
+            return Ok((self.replacement(target, conflict_target.as_ref(), detached)?, Vec::new()));
+        }
         let (item, old_row) = self.target_row(target)?;
         self.seeing(&mut vec![item], |binder| {
             let arbiters = match conflict_target {
@@ -54,23 +63,57 @@ impl<'a> Binder<'a> {
                     return Err(malformed("ON CONFLICT DO UPDATE needs a list of columns or ON CONSTRAINT"));
                 }
                 None => target.rules.unique_keys.iter().map(|key| key.name.clone()).collect(),
-                Some(ConflictTarget::OnConstraint(name)) => {
-                    binder.named_arbiter(target, name).map_err(|error| at(name.span())(error))?
-                }
-                Some(ConflictTarget::Columns(names)) => {
-                    let span = names.first().map_or(sqlparser::tokenizer::Span::empty(), |first| first.span);
-                    binder.inferred_arbiters(target, &old_row, names, detached).map_err(at(span))?
-                }
+                Some(written) => binder.arbiters(target, &old_row, written, detached)?,
             };
             let OnConflictAction::DoUpdate(written) = action else {
-                return Ok((OnConflict { arbiters, update: None }, Vec::new()));
+                return Ok((OnConflict { arbiters, action: ConflictAction::Nothing }, Vec::new()));
             };
             let (item, excluded) = binder.target_row(target)?;
             binder.level.items.push(FromItem::new(Some("excluded".into()), item.columns));
             let assignments = binder.assignments(target, &old_row, &written.assignments)?;
             let condition = binder.row_condition(written.selection.as_ref(), "WHERE")?;
-            Ok((OnConflict { arbiters, update: Some(ConflictUpdate { excluded, assignments, condition }) }, old_row))
+            let action = ConflictAction::Update(ConflictUpdate { excluded, assignments, condition });
+            Ok((OnConflict { arbiters, action }, old_row))
         })
+    }
+
+    /// DO REPLACE changes every column, and shows nothing of the stored row, so it needs UPDATE and no SELECT.
+    fn replacement(
+        &mut self,
+        target: &Target,
+        written: Option<&ConflictTarget>,
+        detached: &'a DetachedClauses,
+    ) -> Result<OnConflict> {
+        let primary = primary_key(target).map(|key| key.name.clone());
+        if let Some(written) = written {
+            let (item, row) = self.target_row(target)?;
+            let named = self.seeing(&mut vec![item], |binder| binder.arbiters(target, &row, written, detached))?;
+            if !primary.as_ref().is_some_and(|primary| named.contains(primary)) {
+                return Err(unsupported("DO REPLACE of a key that is not the primary one").with_hint("use DO UPDATE"));
+            }
+            row.iter().for_each(|id| self.columns[id.0].is_used = false);
+            self.needs(target).select = None;
+        }
+        add_columns(&mut self.needs(target).update, 0..target.table.columns.len());
+        Ok(OnConflict { arbiters: primary.into_iter().collect(), action: ConflictAction::Replace })
+    }
+
+    fn arbiters(
+        &mut self,
+        target: &Target,
+        row: &[ColumnId],
+        written: &ConflictTarget,
+        detached: &'a DetachedClauses,
+    ) -> Result<Vec<String>> {
+        match written {
+            ConflictTarget::OnConstraint(name) => {
+                self.named_arbiter(target, name).map_err(|error| at(name.span())(error))
+            }
+            ConflictTarget::Columns(names) => {
+                let span = names.first().map_or(sqlparser::tokenizer::Span::empty(), |first| first.span);
+                self.inferred_arbiters(target, row, names, detached).map_err(at(span))
+            }
+        }
     }
 
     /// A conflict shows that a key exists, so its columns count as read.

@@ -93,7 +93,7 @@ impl<'a> Binder<'a> {
         };
         let (conflict, old_row) =
             insert.on.as_ref().map(|it| self.on_conflict(&target, it, detached)).transpose()?.unzip();
-        let returned = self.returning(&target, insert.returning.as_deref())?;
+        let returned = self.returning(&target, insert.returning.as_deref(), true)?;
         Ok(target.write(input, old_row.unwrap_or_default(), Action::Insert(rows, conflict.map(Box::new)), returned))
     }
 

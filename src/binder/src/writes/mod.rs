@@ -20,19 +20,25 @@ mod tree;
 mod update;
 
 pub use target::{Generation, UniqueKey, WriteRules};
-pub use tree::{Action, Assignments, ConflictUpdate, MergeClause, NewRows, NewValue, OnConflict, Write};
+pub use tree::{
+    Action, Assignments, ConflictAction, ConflictUpdate, MergeClause, NewRows, NewValue, OnConflict, Write,
+};
 
 use crate::Binder;
 use crate::errors::{at, malformed, unsupported};
 use crate::expressions::without_parentheses;
+use crate::privileges::add_columns;
 use crate::relation::{BoundQuery, Output, Query, Relation, Step};
-use crate::scope::{Clause, is_default_keyword};
+use crate::scope::{Clause, NamedColumn, is_default_keyword};
 use model::Result;
-use scalar::{ColumnId, Expr};
+use scalar::{ColumnId, Expr, Type};
 use sql_syntax::writes::DetachedClauses;
 use sqlparser::ast::{self, SetExpr, Spanned, Statement};
 use sqlparser::tokenizer::Span;
 use target::Target;
+
+/// The system column by which programs for PostgreSQL tell whether an upsert has inserted its row.
+const XMAX: &str = "xmax";
 
 /// The parser returns a write as the body of a query, which holds its WITH.
 pub(crate) fn written_statement(body: &SetExpr) -> Option<&Statement> {
@@ -88,12 +94,13 @@ fn first_span(mut expr: &ast::Expr) -> Span {
 #[derive(Default)]
 struct Returned {
     row: Vec<ColumnId>,
+    xmax: Option<ColumnId>,
     outputs: Vec<Output>,
 }
 
 impl Target {
     fn write(self, input: Relation, old_row: Vec<ColumnId>, action: Action, returned: Returned) -> Query {
-        let write = Write { table: self.table, old_row, returned_row: returned.row, action };
+        let write = Write { table: self.table, old_row, returned_row: returned.row, xmax: returned.xmax, action };
         Query {
             relation: input.then(Step::Write(Box::new(write))),
             outputs: returned.outputs,
@@ -109,6 +116,19 @@ impl<'a> Binder<'a> {
     pub fn bind_statement(mut self, statement: &'a ast::Query, detached: &'a DetachedClauses) -> Result<BoundQuery> {
         self.detached = Some(detached);
         self.bind_query(statement)
+    }
+
+    /// Like `bind_statement`, for an INSERT with DO REPLACE, which the parser has read as DO NOTHING.
+    ///
+    /// Errors: as `bind_statement`; `Unsupported` for another key than the primary one, and for a write in WITH.
+    pub fn bind_replacement(mut self, statement: &'a ast::Query, detached: &'a DetachedClauses) -> Result<BoundQuery> {
+        // The tree does not tell which of several INSERTs has had the clause.
+        if statement.with.iter().flat_map(|with| &with.cte_tables).any(|it| written_statement(&it.query.body).is_some())
+        {
+            return Err(unsupported("DO REPLACE in a statement with a write in WITH"));
+        }
+        self.replaces = true;
+        self.bind_statement(statement, detached)
     }
 
     /// Binds a query in a place that also takes a write: at the top of a statement, or in the WITH there.
@@ -162,12 +182,25 @@ impl<'a> Binder<'a> {
     }
 
     /// The list sees the written row under the target's name, and after it the items that the level has.
-    fn returning(&mut self, target: &Target, items: Option<&'a [ast::SelectItem]>) -> Result<Returned> {
+    fn returning(
+        &mut self,
+        target: &Target,
+        items: Option<&'a [ast::SelectItem]>,
+        is_insert: bool,
+    ) -> Result<Returned> {
         let Some(items) = items else { return Ok(Returned::default()) };
-        let (item, row) = self.target_row(target)?;
+        let (mut item, row) = self.target_row(target)?;
+        let has_xmax = is_insert && item.columns.iter().all(|column| column.name != XMAX);
+        let xmax = has_xmax.then(|| self.new_column(Type::INT8));
+        item.system_columns.extend(xmax.map(|id| NamedColumn { name: XMAX.into(), id }));
         self.level.items.insert(0, item);
         let outputs = self.in_clause(Clause::Plain("RETURNING"), |binder| binder.typed_outputs(items))?;
         self.level.items.remove(0);
-        Ok(Returned { row, outputs })
+        let xmax = xmax.filter(|id| self.columns[id.0].is_used);
+        if xmax.is_some() {
+            // A grant on single columns does not cover it.
+            add_columns(&mut self.needs(target).select, 0..row.len());
+        }
+        Ok(Returned { row, xmax, outputs })
     }
 }

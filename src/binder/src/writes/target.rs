@@ -107,7 +107,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Gives a row of the table new columns, which expressions find under the target's name once the level has the item.
+    /// Gives a row of the table new columns. Expressions find them by the target's name once the level has the item.
     pub(super) fn target_row(&mut self, target: &Target) -> Result<(FromItem, Vec<ColumnId>)> {
         let columns = self.new_columns(target.table.columns.iter().cloned())?;
         let ids: Vec<ColumnId> = columns.iter().map(|column| column.id).collect();

@@ -23,6 +23,8 @@ pub struct Write {
     pub old_row: Vec<ColumnId>,
     /// The row as it has been written or deleted. Empty without RETURNING.
     pub returned_row: Vec<ColumnId>,
+    /// The `xmax` that the RETURNING of an INSERT reads: a `bigint` that is 0 unless the row has had a conflict.
+    pub xmax: Option<ColumnId>,
     pub action: Action,
 }
 
@@ -62,8 +64,15 @@ pub struct Assignments {
 pub struct OnConflict {
     /// The names of the unique keys whose violation is a conflict.
     pub arbiters: Vec<String>,
-    /// None for DO NOTHING.
-    pub update: Option<ConflictUpdate>,
+    pub action: ConflictAction,
+}
+
+#[derive(Debug)]
+pub enum ConflictAction {
+    Nothing,
+    /// picodata's DO REPLACE: the new row, with its defaults, takes the place of the one with its primary key.
+    Replace,
+    Update(ConflictUpdate),
 }
 
 #[derive(Debug)]

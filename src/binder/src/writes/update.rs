@@ -77,7 +77,7 @@ impl<'a> Binder<'a> {
     /// Binds RETURNING, in which the written row takes the place of the old one.
     fn returning_beside_others(&mut self, target: &Target, items: Option<&'a [ast::SelectItem]>) -> Result<Returned> {
         let mut others = self.level.items.split_off(1);
-        let returned = self.seeing(&mut others, |binder| binder.returning(target, items));
+        let returned = self.seeing(&mut others, |binder| binder.returning(target, items, false));
         self.level.items.extend(others);
         returned
     }

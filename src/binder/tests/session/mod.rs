@@ -129,8 +129,12 @@ impl Session {
     }
 
     pub fn bind(&self, text: &str) -> Result<BoundQuery> {
-        let (statement, detached) = parse::statement(text)?;
-        Binder::new(self, &self.style, Vec::new()).bind_statement(&statement, &detached)
+        let (statement, detached) = parse::statement(&text.replace("DO REPLACE", "DO NOTHING"))?;
+        let binder = Binder::new(self, &self.style, Vec::new());
+        match text.contains("DO REPLACE") {
+            true => binder.bind_replacement(&statement, &detached),
+            false => binder.bind_statement(&statement, &detached),
+        }
     }
 
     fn set(&mut self, assignment: &str) -> Result<()> {

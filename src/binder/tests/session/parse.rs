@@ -5,14 +5,24 @@
 
 #[path = "../../../sql-front/src/parse/tokens/array_targets.rs"]
 mod array_targets;
+#[path = "../../../sql-front/src/parse/tokens/column_definitions.rs"]
+mod column_definitions;
 #[path = "../../../sql-front/src/parse/tokens/conflict_targets.rs"]
 mod conflict_targets;
+#[path = "../../../sql-front/src/parse/tokens/fetch_counts.rs"]
+mod fetch_counts;
 #[path = "../../../sql-front/src/parse/tokens/locking.rs"]
 mod locking;
 #[path = "../../../sql-front/src/parse/tokens/only.rs"]
 mod only;
 #[path = "../../../sql-front/src/parse/tokens/search_and_cycle.rs"]
 mod search_and_cycle;
+#[path = "../../../sql-front/src/parse/tokens/table_queries.rs"]
+mod table_queries;
+
+pub mod tokens {
+    pub use super::parentheses;
+}
 
 /// A session passes no scope to the rewrites.
 pub mod name_scope {
@@ -29,7 +39,7 @@ pub mod name_scope {
     }
 }
 
-mod parentheses {
+pub mod parentheses {
     use sqlparser::tokenizer::{Token, TokenWithSpan};
 
     pub struct TokenInsertions(pub Vec<(usize, Token)>);
@@ -90,7 +100,13 @@ fn is_merge(tokens: &[TokenWithSpan]) -> bool {
 }
 
 pub fn definition(text: &str) -> Result<Statement> {
-    parse_all(tokens_of(text)?, |parser| parser.parse_statement())
+    let mut tokens = tokens_of(text)?;
+    fetch_counts::counts_to_limits(&mut tokens);
+    let mut statement = parse_all(tokens, |parser| parser.parse_statement())?;
+    if let Statement::CreateView(view) = &mut statement {
+        fetch_counts::restore_count(&mut view.query);
+    }
+    Ok(statement)
 }
 
 pub fn column(text: &str) -> Result<ColumnDef> {
@@ -105,6 +121,9 @@ pub fn name(text: &str) -> Result<ObjectName> {
 pub fn statement(text: &str) -> Result<(Query, DetachedClauses)> {
     let mut tokens = tokens_of(text)?;
     let overriding = take_overriding(&mut tokens);
+    table_queries::tables_to_selects(&mut tokens);
+    column_definitions::add_aliases(&mut tokens);
+    fetch_counts::counts_to_limits(&mut tokens);
     only::remove_only(&mut tokens, None);
     search_and_cycle::move_into_queries(&mut tokens);
     array_targets::move_subscripts(&mut tokens);
@@ -112,9 +131,10 @@ pub fn statement(text: &str) -> Result<(Query, DetachedClauses)> {
     let targets = conflict_targets::take_conflict_targets(&mut tokens).into_iter();
     let conflict_targets =
         targets.map(|(at, target)| Ok((at, parse_all(target, index_target)?))).collect::<Result<_>>()?;
-    let query = match is_merge(&tokens) {
+    let mut query = match is_merge(&tokens) {
         true => parse_all(tokens, sql_syntax::merge::parse)?,
         false => *parse_all(tokens, |parser| parser.parse_query())?,
     };
+    fetch_counts::restore_count(&mut query);
     Ok((query, DetachedClauses { overriding, conflict_targets }))
 }

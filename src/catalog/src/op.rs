@@ -57,6 +57,8 @@ pub const FORMAT_WITH_DRAFTS: Format = Format(18);
 pub const FORMAT_19: Format = Format(19);
 /// Cluster format version 20. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
 pub const FORMAT_20: Format = Format(20);
+/// The first format with indexes on JSONB, intervals and arrays.
+pub const FORMAT_WITH_SORT_KEYS: Format = Format(21);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -318,6 +320,7 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.needs_format_21() => FORMAT_WITH_SORT_KEYS,
             Op::SchemaPrepare { change, .. } if change.needs_format_20() => FORMAT_20,
             Op::SchemaPrepare { change, .. } if change.needs_format_18() => FORMAT_WITH_DRAFTS,
             Op::SchemaPrepare { change, .. } if change.records_rules() => FORMAT_17,

@@ -131,8 +131,11 @@ fn readable_id(index: &model::Index) -> Result<u32> {
     if index.is_on_visible_columns() {
         return Ok(index.id);
     }
-    let message =
-        format!("crud cannot read index \"{}\": it is partial, has expressions or is not a B-tree", index.name);
+    let cause = match index.sort_keys().next() {
+        Some(_) => "it has JSONB, an interval or an array",
+        None => "it is partial, has expressions or is not a B-tree",
+    };
+    let message = format!("crud cannot read index \"{}\": {cause}", index.name);
     Err(Error::new(Code::Unsupported, message).with_hint("use SQL, or another index"))
 }
 

@@ -213,9 +213,20 @@ impl Layout {
         field_of(tuple, position + self.table.first_column_field()).or_else(fill)
     }
 
-    /// Returns the values of a stored tuple in the columns of a key, for the error of its violation.
+    /// Returns the values of a stored tuple in the columns of a key, for the error of its violation. A sort key is
+    /// replaced with the value that it stands for.
     pub fn violated_key(&self, tuple: &[u8], columns: &[usize], fault: model::KeyFault) -> Option<model::ViolatedKey> {
-        model::ViolatedKey::new(self.table.id, columns, columns.iter().map(|at| self.column(tuple, *at)), fault)
+        let stored = |at: &usize| match self.table.columns[*at].keyed_value() {
+            None => self.column(tuple, *at).map(Cow::Borrowed),
+            Some(program) => {
+                let mut bytes = Vec::new();
+                program.evaluate(&StoredRow { layout: self, tuple }).ok()?.write_stored(&mut bytes);
+                Some(Cow::Owned(bytes))
+            }
+        };
+        let values: Vec<_> = columns.iter().map(stored).collect();
+        let shown: Vec<_> = columns.iter().map(|at| self.table.columns[*at].keyed_column().unwrap_or(*at)).collect();
+        model::ViolatedKey::new(self.table.id, &shown, values.iter().map(Option::as_deref), fault)
     }
 
     /// Decodes the columns of a stored tuple.

@@ -10,6 +10,8 @@
 //! |----------|------------------|-------|-------------------|
 //! | true     | TRUE             | 7     | `'ann@a.org'`     |
 //! | false    | NULL             | 7     | NULL              |
+//!
+//! A key of type JSONB, INTERVAL or an array gets a key column too, which has its [sort key](crate::index_key).
 
 use crate::error::{Code, Error, Result};
 use crate::program::{CompiledExpression, Step};
@@ -60,6 +62,9 @@ pub struct IndexDefinition {
 pub struct IndexKey {
     pub value: KeyValue,
     pub options: KeyOptions,
+    /// Whether the tree has the sort key of the value: see `Index::with_sort_keys`. Since format 21.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_sort_key: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -78,6 +83,31 @@ pub struct KeyOptions {
 }
 
 impl IndexKey {
+    pub fn new(value: KeyValue, options: KeyOptions) -> Self {
+        Self { value, options, has_sort_key: false }
+    }
+
+    fn ty(&self, table: &Table) -> Option<ColumnType> {
+        match &self.value {
+            KeyValue::Column(at) => table.columns.get(*at).map(|column| column.ty),
+            KeyValue::Expression(_, ty) => Some(*ty),
+        }
+    }
+
+    /// The expression and the type of its key column; None if the tree is on a visible column.
+    fn stored_value(&self, table: &Table) -> Option<(CompiledExpression, ColumnType)> {
+        let ty = self.ty(table)?;
+        let mut program = match &self.value {
+            KeyValue::Column(_) if !self.has_sort_key => return None,
+            KeyValue::Column(at) => {
+                CompiledExpression { text: quoted_name(&table.columns[*at].name), steps: vec![Step::Column(*at)] }
+            }
+            KeyValue::Expression(program, _) => program.clone(),
+        };
+        program.steps.extend(self.has_sort_key.then_some(Step::IndexKey(ty.with_enum_as_text())));
+        Some((program, if self.has_sort_key { ColumnType::Varbinary } else { ty }))
+    }
+
     pub fn column(&self) -> Option<usize> {
         if let KeyValue::Column(at) = self.value { Some(at) } else { None }
     }
@@ -87,10 +117,14 @@ impl IndexKey {
     }
 }
 
+fn quoted_name(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
 impl IndexDefinition {
     /// A B-tree on these columns, without options.
     pub fn on_columns(columns: &[usize]) -> Self {
-        let key = |at: &usize| IndexKey { value: KeyValue::Column(*at), options: KeyOptions::default() };
+        let key = |at: &usize| IndexKey::new(KeyValue::Column(*at), KeyOptions::default());
         Self { keys: columns.iter().map(key).collect(), ..Self::default() }
     }
 
@@ -123,6 +157,19 @@ impl Index {
         Self { id: 0, name, columns, unique, is_standalone: unique, definition }
     }
 
+    /// Prepares an index for being added to `table`: marks the keys whose types need sort keys there, and no others.
+    pub fn with_sort_keys(self, table: &Table) -> Self {
+        let mut definition = self.to_definition();
+        for key in &mut definition.keys {
+            key.has_sort_key = self.is_built() && key.ty(table).is_some_and(ColumnType::needs_index_key);
+        }
+        Self {
+            id: self.id,
+            is_standalone: self.is_standalone,
+            ..Self::from_definition(self.name, definition, self.unique)
+        }
+    }
+
     pub fn to_definition(&self) -> IndexDefinition {
         self.definition.as_deref().cloned().unwrap_or_else(|| IndexDefinition::on_columns(&self.columns))
     }
@@ -139,18 +186,32 @@ impl Index {
         self.definition.as_ref()?.predicate.as_ref()
     }
 
-    pub fn has_key_columns(&self) -> bool {
-        self.is_built() && self.expressions().next().is_some()
+    /// The keys that are compared by their sort keys.
+    pub fn sort_keys(&self) -> impl Iterator<Item = &IndexKey> {
+        self.definition.iter().flat_map(|definition| &definition.keys).filter(|key| key.has_sort_key)
     }
 
-    /// Whether the index is built, and has neither expressions nor a predicate.
+    pub fn has_key_columns(&self) -> bool {
+        self.is_built() && (self.expressions().next().is_some() || self.sort_keys().next().is_some())
+    }
+
+    /// Whether the index is built, and its stored key has only visible columns.
     pub fn is_on_visible_columns(&self) -> bool {
-        self.is_built() && self.expressions().next().is_none()
+        self.is_built() && !self.has_key_columns()
+    }
+
+    /// The columns of the key as they were declared; None if the index has expressions or a predicate, or is not built.
+    pub fn declared_columns(&self) -> Option<Vec<usize>> {
+        match &self.definition {
+            None => Some(self.columns.clone()),
+            Some(it) if self.is_built() && it.predicate.is_none() => it.keys.iter().map(IndexKey::column).collect(),
+            Some(_) => None,
+        }
     }
 
     /// Whether the index is a plain list of columns, as a UNIQUE constraint has: no expressions, predicate or INCLUDE.
     pub fn is_column_list(&self) -> bool {
-        self.is_on_visible_columns() && self.definition.as_ref().is_none_or(|it| it.included.is_empty())
+        self.declared_columns().is_some() && self.definition.as_ref().is_none_or(|it| it.included.is_empty())
     }
 
     /// The stored column of each declared key: `columns` without that of the predicate.
@@ -162,7 +223,17 @@ impl Index {
         self.columns.contains(&column) || self.definition.iter().any(|it| it.columns().any(|at| at == column))
     }
 
-    /// Follows a column to the position that a change of type gives it. Expressions must be compiled again instead.
+    /// Makes the index that of a UNIQUE constraint, whose keys have no options.
+    pub(crate) fn make_constraint(&mut self) {
+        self.is_standalone = false;
+        if self.sort_keys().next().is_none() {
+            self.definition = None;
+        }
+        self.definition.iter_mut().flat_map(|it| &mut it.keys).for_each(|key| key.options = KeyOptions::default());
+    }
+
+    /// Follows a column to the position that a change of type gives it. If a key column reads it, the index must be
+    /// created again instead.
     pub(crate) fn replace_column(&mut self, old: usize, new: usize) {
         let mut positions: Vec<&mut usize> = self.columns.iter_mut().collect();
         if let Some(IndexDefinition { keys, included, .. }) = self.definition.as_deref_mut() {
@@ -201,18 +272,25 @@ impl Table {
                 let steps = [&predicate.steps[..], &[Step::Constant(Value::Boolean(true)), Step::OnlyIf]].concat();
                 self.key_column(&predicate.text, steps, ColumnType::Boolean)
             });
-            let keys = definition.keys.iter().map(|key| match (&key.value, condition) {
-                (KeyValue::Column(at), _) => *at,
-                (KeyValue::Expression(program, ty), None) => self.key_column(&program.text, program.steps.clone(), *ty),
+            let keys = definition.keys.iter().filter_map(|key| match (key.stored_value(self), condition) {
+                (None, _) => key.column(),
+                (Some((program, ty)), None) => Some(self.key_column(&program.text, program.steps, ty)),
                 // Use the expression's result only where the predicate holds, because it may fail for other rows.
-                (KeyValue::Expression(program, ty), Some(condition)) => {
+                (Some((program, ty)), Some(condition)) => {
                     let steps = [&[Step::Column(condition)], &program.steps[..], &[Step::OnlyIf]].concat();
-                    self.key_column(&program.text, steps, *ty)
+                    Some(self.key_column(&program.text, steps, ty))
                 }
             });
             index.columns = condition.into_iter().chain(keys).collect();
         }
         self.indexes.push(index);
+    }
+
+    /// Gives the key columns with the sort keys of the column at `at` its present name as their label.
+    pub(crate) fn relabel_sort_keys(&mut self, at: usize) {
+        let name = quoted_name(&self.columns[at].name);
+        let keyed = self.columns.iter_mut().filter(|column| column.keyed_column() == Some(at));
+        keyed.filter_map(|column| column.expression.as_mut()).for_each(|program| program.text.clone_from(&name));
     }
 
     /// Returns the position of the key column with these steps. Indexes share it.

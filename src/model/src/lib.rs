@@ -27,6 +27,7 @@ pub mod extension;
 pub mod format;
 pub mod ids;
 pub mod index;
+pub mod index_key;
 pub mod inet;
 pub mod interval;
 pub mod json;

@@ -94,6 +94,8 @@ pub enum Step {
     Query(Vec<RequiredRights>),
     /// Renames a label of an enum. Since format 18.
     Relabel(Box<Relabeling>),
+    /// The [sort key](crate::index_key) of a value of this type. Since format 21.
+    IndexKey(ColumnType),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -270,6 +272,7 @@ fn unary(step: &Step, value: Value) -> Result<Value> {
             label.apply(&mut value);
             Ok(value)
         }
+        (Step::IndexKey(ty), value) => crate::index_key::encode(&value, *ty).map(Value::Bytes),
         (Step::RoundTime(digits), value) => crate::precision::round(value, *digits),
         (Step::Cut(length), Value::Text(text)) => Ok(Value::Text(text.chars().take(*length as usize).collect())),
         (Step::ToDecimal, value) => value.to_decimal(NUMERIC).map(Value::Decimal),

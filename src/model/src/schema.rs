@@ -510,6 +510,7 @@ impl Alteration {
                         program.text.clone_from(new);
                     }
                 }
+                table.relabel_sort_keys(at);
                 table.triggers.iter_mut().for_each(|trigger| trigger.rename_column(from, to, check_texts));
             }
             Alteration::AddPrimaryKey { columns, name } => {
@@ -570,9 +571,7 @@ impl Alteration {
             Alteration::MarkNotValid { name } => set_valid(table, name, false),
             Alteration::RenameConstraint { from, to } => rename_constraint(table, from, to),
             Alteration::AddUniqueUsingIndex { index } => {
-                for known in table.indexes.iter_mut().filter(|known| known.name == *index) {
-                    (known.is_standalone, known.definition) = (false, None);
-                }
+                table.indexes.iter_mut().filter(|known| known.name == *index).for_each(Index::make_constraint);
             }
         }
         Ok(())

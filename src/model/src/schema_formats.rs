@@ -1,4 +1,4 @@
-//! Finds the schema changes that builds before the formats 11, 13, 14, 17, 18 and 19 cannot read or enforce.
+//! Finds the schema changes that builds before the formats 11, 13, 14, 17 and later cannot read or enforce.
 
 use crate::comment::{CommentTarget, ObjectPart};
 use crate::namespace::NamespaceChange;
@@ -78,6 +78,15 @@ impl SchemaChange {
     /// Whether a part of this batch needs format 20.
     pub fn needs_format_20(&self) -> bool {
         self.parts().iter().any(|part| matches!(part, Self::Readers { .. }))
+    }
+
+    /// Whether this change, or a part of this batch, defines an index with sort keys, which needs format 21.
+    pub fn needs_format_21(&self) -> bool {
+        self.parts().iter().any(|part| match part {
+            Self::CreateTable { table } => table.indexes.iter().any(|index| index.sort_keys().next().is_some()),
+            Self::CreateIndex { index, .. } => index.sort_keys().next().is_some(),
+            _ => false,
+        })
     }
 
     /// The change for a cluster below format 14, whose catalog shows the value of a constant default.

@@ -656,7 +656,12 @@ impl Table {
                 return invalid(format!("the {what} names column \"{}\" twice", column.label()));
             }
             if !column.ty.can_be_in_key() {
-                return invalid(format!("the {what} cannot contain \"{}\" of type {}", column.label(), column.ty));
+                let message = format!("the {what} cannot contain \"{}\" of type {}", column.label(), column.ty);
+                let hint = match column.ty.needs_index_key() {
+                    true => "only indexes and UNIQUE constraints can contain this type",
+                    false => "JSON has no equality: use JSONB in an index or a UNIQUE constraint",
+                };
+                return Err(Error::new(Code::InvalidStatement, message).with_hint(hint));
             }
         }
         Ok(())

@@ -170,7 +170,7 @@ impl ColumnType {
         matches!(self, Self::SmallInt | Self::Integer | Self::BigInt | Self::Unsigned)
     }
 
-    /// Whether Tarantool finds exactly the equal values equal, which a key or an index needs.
+    /// Whether Tarantool finds exactly the equal values equal, which a stored key needs. See `index_key`.
     #[deny(clippy::wildcard_enum_match_arm)]
     pub fn can_be_in_key(self) -> bool {
         use ColumnType::*;

@@ -43,7 +43,7 @@ pub enum ClassKind {
 #[derive(Clone)]
 pub struct Key {
     pub table: Arc<Table>,
-    /// The stored key. Empty for an index that is not built.
+    /// The declared columns, or the stored key of an index with expressions. Empty for an index that is not built.
     pub columns: Vec<usize>,
     pub definition: IndexDefinition,
     pub is_unique: bool,
@@ -232,10 +232,11 @@ impl Objects {
             let global = table.global_unique(index);
             let (is_unique, is_valid) = (index.unique || global.is_some(), global.is_none_or(|global| global.is_valid));
             let is_constraint = is_unique && !index.is_standalone;
+            let columns = index.declared_columns().unwrap_or_else(|| index.columns.clone());
             add(
                 index.id,
                 &index.name,
-                Key { is_unique, is_primary: false, is_valid, ..key(&index.columns, index.to_definition()) },
+                Key { is_unique, is_primary: false, is_valid, ..key(&columns, index.to_definition()) },
                 is_constraint,
             );
         }

@@ -231,7 +231,8 @@ fn check_unconstrained(table: &Table, at: usize) -> Result<()> {
     if let Some((generated, _)) = table.generated_columns().find(|(_, program)| reads(program)) {
         return in_use("generated column", &table.columns[generated].name);
     }
-    if let Some(index) = table.indexes.iter().find(|index| index.expressions().any(reads)) {
+    let has_sort_key = |index: &Index| index.sort_keys().any(|key| key.column() == Some(at));
+    if let Some(index) = table.indexes.iter().find(|index| index.expressions().any(reads) || has_sort_key(index)) {
         return in_use("index", &index.name);
     }
     table.checks.iter().find(|check| reads(&check.program)).map_or(Ok(()), |check| in_use("constraint", &check.name))

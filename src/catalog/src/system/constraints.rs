@@ -140,10 +140,9 @@ fn foreign_keys(state: &State) -> impl Iterator<Item = (&ForeignKey, &Table, &Ta
 }
 
 /// The unique keys of a table: name, kind, columns.
-fn keys(table: &Table) -> Vec<(String, &'static str, &[usize])> {
-    let mut keys = Vec::from_iter(table.key_name().map(|name| (name, "PRIMARY KEY", &table.primary_key[..])));
-    let on_columns = table.unique_indexes().filter(|index| index.is_on_visible_columns());
-    keys.extend(on_columns.map(|index| (index.name.clone(), "UNIQUE", &index.columns[..])));
+fn keys(table: &Table) -> Vec<(String, &'static str, Vec<usize>)> {
+    let mut keys = Vec::from_iter(table.key_name().map(|name| (name, "PRIMARY KEY", table.primary_key.clone())));
+    keys.extend(table.unique_indexes().filter_map(|it| Some((it.name.clone(), "UNIQUE", it.declared_columns()?))));
     keys
 }
 
@@ -158,12 +157,12 @@ fn key_column_usage(state: &State) -> Rows {
         }));
     };
     for table in tables(state) {
-        keys(table).into_iter().for_each(|(name, _, columns)| add(table, &name, columns, &|_| None));
+        keys(table).into_iter().for_each(|(name, _, columns)| add(table, &name, &columns, &|_| None));
     }
     for (key, child, parent) in foreign_keys(state) {
         let name = parent.unique_key_name(&key.parent_columns);
         let unique = keys(parent).into_iter().find(|(known, ..)| Some(known) == name.as_ref());
-        let unique = unique.map_or(&[][..], |(_, _, columns)| columns);
+        let unique = unique.map_or_else(Vec::new, |(_, _, columns)| columns);
         add(child, &key.name, &key.columns, &|at| unique.iter().position(|column| *column == key.parent_columns[at]));
     }
     rows

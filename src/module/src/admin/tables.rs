@@ -144,6 +144,7 @@ pub fn serve_create_index(call: &mut Call<'_>) -> Result<()> {
     }
     let index =
         Index { id: 0, name: options.name, columns, unique: options.unique, is_standalone: false, definition: None };
+    let index = index.with_sort_keys(definition);
     change(call, SchemaChange::CreateIndex { table, index }, ignored, options.timeout)
 }
 

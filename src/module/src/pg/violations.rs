@@ -60,8 +60,12 @@ fn key_text(key: &ViolatedKey, table: &Table, style: &Style) -> Option<String> {
             _ => column.label().to_owned(),
         });
         let (mut external, mut text) = (Vec::new(), Vec::new());
-        Value::read_stored(&mut Reader::new(stored), column.ty).ok()?.write_external(&mut external);
-        write_value(&mut Reader::new(&external), Type::of_declared(column).0, Format::Text, style, &mut text).ok()?;
+        let (ty, shown_as) = match column.keyed_type() {
+            Some(ty) => (ty, Type::of_column(ty).0),
+            None => (column.ty, Type::of_declared(column).0),
+        };
+        Value::read_stored(&mut Reader::new(stored), ty).ok()?.write_external(&mut external);
+        write_value(&mut Reader::new(&external), shown_as, Format::Text, style, &mut text).ok()?;
         values.push(String::from_utf8(text).ok()?);
     }
     Some(format!("({})=({})", names.join(", "), values.join(", ")))

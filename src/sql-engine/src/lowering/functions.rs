@@ -37,7 +37,7 @@ const BOUNDED: &str = "
     jsonb_exists_all jsonb_exists_any jsonb_greatest jsonb_insert jsonb_least jsonb_nullif jsonb_scalar_text jsonb_set
     jsonb_sort_key jsonb_strip_nulls
 
-    family host inet_compare inet_text masklen sort_key with_sort_key without_sort_key
+    family host index_key inet_compare inet_text masklen sort_key with_sort_key without_sort_key
 
     bit_count bits_and bits_not bits_of_integer bits_or bits_shift_left bits_shift_right bits_xor get_bit
     integer_of_bits set_bit

@@ -9,12 +9,15 @@
 //! | `WHERE active ORDER BY lower(email)` | `WHERE active AND _pico_key_3 ORDER BY _pico_key_4`  |
 //! | `WHERE lower(email) = $1`            | the same, because the index lacks some of these rows |
 //!
+//! A key column with sort keys cannot stand for its value, so `index_keys` adds conditions on it instead.
+//!
 //! An outer join pads rows with NULL in the key columns too, while `coalesce(a, 0)` would be 0. So a clause is
 //! rewritten only for the tables that it sees unpadded.
 //!
 //! Equal texts may have different values, if another protocol or release has created the index. So it is used only if
 //! its expressions have the same plans under the rules of the query.
 
+use crate::resolve::index_keys::key_condition;
 use crate::resolve::scope::QueryLevel;
 use model::expression::SqlExpression;
 use model::program::Step;
@@ -23,7 +26,9 @@ use sql_cluster::expression::{computes_same, may_exceed_scale};
 use sql_cluster::rules::Rules;
 use sql_cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use sql_syntax::fold_case;
-use sql_syntax::index_matching::{IndexPattern, compared_operands, implied_conditions, leaf_conditions, normal_form};
+use sql_syntax::index_matching::{
+    IndexPattern, compared_operands, conjuncts, implied_conditions, leaf_conditions, normal_form,
+};
 use sql_syntax::parts::{alias, column, quoted};
 use sqlparser::ast::{
     BinaryOperator, Expr, GroupByExpr, JoinConstraint, JoinOperator, ObjectName, OrderByExpr, Select, TableFactor,
@@ -103,8 +108,21 @@ fn rewrite_clauses(
     let has_same_values = |at: usize| table.columns[at].expression.as_deref().is_some_and(is_replaceable);
     patterns.retain(|pattern| pattern.covers(&facts) && pattern.index.predicate().is_none_or(is_replaceable));
     let keys = patterns.iter().flat_map(|pattern| pattern.keys.iter().zip(pattern.index.columns_of_keys()));
-    let keys: Vec<_> = keys.filter(|(key, _)| !matches!(key, Expr::Identifier(_))).collect();
+    let (sort_keys, mut keys): (Vec<_>, Vec<_>) = keys.partition(|(_, at)| table.columns[**at].keyed_type().is_some());
+    keys.retain(|(key, _)| !matches!(key, Expr::Identifier(_)));
     let mut is_changed = false;
+    let stored_key = |operand: &Expr| {
+        let normal = normal_form(operand, table, Some(name))?;
+        let (_, at) = sort_keys.iter().find(|(key, at)| **key == normal && has_same_values(**at))?;
+        Some((column(name, &table.columns[**at].name), table.columns[**at].keyed_type()?))
+    };
+    for conjunct in conditions.iter_mut().filter(|_| !sort_keys.is_empty()).flat_map(|it| conjuncts(it)) {
+        if let Some(implied) = key_condition(conjunct, &stored_key) {
+            let (left, right) = (Box::new(conjunct.clone()), Box::new(implied));
+            *conjunct = Expr::Nested(Box::new(Expr::BinaryOp { left, op: BinaryOperator::And, right }));
+            is_changed = true;
+        }
+    }
     let operands = conditions.iter_mut().flat_map(|it| leaf_conditions(it)).flat_map(compared_operands);
     for operand in operands.chain(sorts.iter_mut().map(|sort| &mut sort.expr)) {
         let normal = normal_form(operand, table, Some(name));

@@ -27,6 +27,7 @@ mod clause_checks;
 mod exprs;
 mod from;
 mod groups;
+mod index_keys;
 mod interpreted;
 mod json_records;
 mod key_columns;

@@ -69,8 +69,9 @@ pub(super) fn add_key_using_index(
         ));
     }
     if is_primary {
-        let positions = table.indexes.iter().filter(|known| known.name == *index).flat_map(|known| &known.columns);
-        let columns = positions.map(|at| table.columns[*at].name.clone()).collect();
+        let named = table.indexes.iter().filter(|known| known.name == *index);
+        let positions = named.flat_map(|known| known.declared_columns().unwrap_or_else(|| known.columns.clone()));
+        let columns = positions.map(|at| table.columns[at].name.clone()).collect();
         // The index is dropped last, because foreign keys may use it until the primary key exists.
         changes.push(alter_table_change(&table.name, Alteration::AddPrimaryKey { columns, name: Some(name.clone()) }));
         changes.push(SchemaChange::DropIndex { table: table.name.clone(), index: name });

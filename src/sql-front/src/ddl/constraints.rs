@@ -76,6 +76,10 @@ pub(super) fn add_foreign_key(
     names: NameResolver<'_>,
 ) -> Result<Vec<SchemaChange>> {
     let (columns, parent) = (names.columns(table, &draft.columns)?, names.table(&draft.parent)?);
+    // The catalog would refuse the index for the key first, although an index can have these types.
+    if columns.iter().any(|at| table.columns[*at].ty.needs_index_key()) {
+        table.validate_key("foreign key", &columns)?;
+    }
     let parent_columns = match &draft.parent_columns[..] {
         [] if parent.has_hidden_key() => {
             let message = format!("the referenced table \"{}\" has no primary key", parent.name);

@@ -51,7 +51,7 @@ fn compile(
 /// Compiles the generated columns of a new table.
 pub(super) fn compile_generated_columns(mut table: Table, schema: &dyn Schema) -> Result<Table> {
     for at in 0..table.columns.len() {
-        if let Some(written) = &table.columns[at].expression {
+        if let Some(written) = table.columns[at].generation_expression() {
             table.columns[at].expression = Some(Box::new(compile(&table.columns[at], written, &table, schema)?));
         }
     }

@@ -44,7 +44,7 @@ pub(super) fn index_definition(table: &Table, draft: &IndexDraft, names: NameRes
         if let Some(class) = options.operator_class.take() {
             options.operator_class = resolve_operator_class(&class, draft.method, ty)?;
         }
-        keys.push(IndexKey { value, options });
+        keys.push(IndexKey::new(value, options));
     }
     let predicate = draft
         .predicate
@@ -69,18 +69,19 @@ fn compile_predicate(expr: &Expr, table: &Table, rules: Rules, schema: &dyn Sche
 ///
 /// Errors: `InvalidStatement`.
 pub(super) fn create(table: &Table, index: Index, names: NameResolver<'_>) -> Result<SchemaChange> {
+    let index = index.with_sort_keys(table);
     if index.unique && !table.is_sharding_key_within(&index.columns) {
         return Ok(version_checked_batch(add_global_unique(table, index), names.schema));
     }
     table.validate_new_index(&index)?;
     // An expression is planned for the types that its columns have in this version of the table.
-    let has_programs = index.expressions().next().is_some();
+    let has_programs = index.expressions().next().is_some() || index.has_key_columns();
     let change = SchemaChange::CreateIndex { table: table.name.clone(), index };
     Ok(if has_programs { version_checked_batch(vec![change], names.schema) } else { change })
 }
 
 /// Builds the batch for alterations that change the type of the column at `at`. It creates the indexes again whose
-/// expressions depend on the type.
+/// expressions or sort keys depend on the type.
 ///
 /// Errors: `InUse` for a global unique index before format 18; those of the expressions.
 pub(super) fn changes_around_type_change(
@@ -94,14 +95,19 @@ pub(super) fn changes_around_type_change(
     let mut checks = revalidations(table, at, &alterations, names.schema);
     let mut changes: Vec<_> =
         alterations.into_iter().map(|alteration| alter_table_change(&table.name, alteration)).collect();
-    for index in
-        after.indexes.iter().filter(|it| it.expressions().flat_map(CompiledExpression::columns).any(|read| read == at))
-    {
+    let converted = after.column_position(&table.columns[at].name).filter(|new| *new != at);
+    let has_sort_key = [at].into_iter().chain(converted).any(|it| after.columns[it].ty.needs_index_key());
+    for index in &after.indexes {
+        let mut keys = index.to_definition().keys.into_iter().filter_map(|key| key.column());
+        let changes_sort_key = has_sort_key && index.is_built() && keys.any(|it| Some(it) == converted);
+        if !changes_sort_key && index.expressions().flat_map(CompiledExpression::columns).all(|read| read != at) {
+            continue;
+        }
         let refused = |error: Error| {
             error.with_subject(format_args!("index \"{}\"", index.name)).with_hint("drop the index first")
         };
         let definition = recompile(index.to_definition(), table, &after, names.schema).map_err(refused)?;
-        if definition == index.to_definition() {
+        if definition == index.to_definition() && !changes_sort_key {
             continue;
         }
         let is_global_unique = table.global_unique(index).is_some();
@@ -109,7 +115,8 @@ pub(super) fn changes_around_type_change(
             return Err(refused(Error::new(Code::InUse, "it is unique across replicasets, and reads the column")));
         }
         changes.insert(0, SchemaChange::DropIndex { table: table.name.clone(), index: index.name.clone() });
-        let index = Index::from_definition(index.name.clone(), definition, index.unique || is_global_unique);
+        let again = Index::from_definition(index.name.clone(), definition, index.unique || is_global_unique);
+        let index = Index { is_standalone: index.is_standalone, ..again }.with_sort_keys(&after);
         if is_global_unique {
             checks.extend(revalidation(table, &index.name));
             changes.extend(add_global_unique(table, index));

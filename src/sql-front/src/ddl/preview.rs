@@ -8,6 +8,7 @@ use crate::ddl::constraints::table_by_id;
 use crate::expand::function::cast;
 use crate::parse::ddl::check_text::parse_program;
 use crate::program::operand_of_cast;
+use model::index::KeyValue;
 use model::program::Step;
 use model::{Alteration, ColumnType, CompiledExpression, Generated, SchemaChange, Table, Value};
 use sql_cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
@@ -73,7 +74,10 @@ pub(crate) fn query_of_altered_rows(
     let mut query =
         parts::select(stored.collect(), vec![parts::table(&[HIDDEN_COLUMNS_SCHEMA, &before.name], ALIAS)], None);
     for &at in needed.range(first_new..) {
-        let value = cast(new_value(after, derived, at)?, after.columns[at].ty).ok()?;
+        let value = new_value(after, derived, at)?;
+        // A query compares values as an index compares their sort keys.
+        let has_sort_keys = after.columns[at].keyed_type().is_some();
+        let value = if has_sort_keys { value } else { cast(value, after.columns[at].ty).ok()? };
         let from = parts::without_joins(parts::derived_table(query, parts::alias(ALIAS)));
         query = parts::select(vec![SelectItem::Wildcard(Default::default()), item(at, value)], vec![from], None);
     }
@@ -123,11 +127,14 @@ fn differs_in_query(step: &Step) -> bool {
     }
 }
 
-/// The value of a key column, as `model::index` describes it.
-fn key_value(table: &Table, at: usize) -> Option<Expr> {
+/// The value of a key column, as `model::index` describes it; for one with sort keys, the value that they stand for.
+pub(crate) fn key_value(table: &Table, at: usize) -> Option<Expr> {
     let index = table.indexes.iter().find(|index| index.columns.contains(&at))?;
     let result = match index.columns_of_keys().iter().position(|column| *column == at) {
-        Some(key) => parse_program(index.definition.as_ref()?.keys.get(key)?.expression()?, table)?,
+        Some(key) => match &index.definition.as_ref()?.keys.get(key)?.value {
+            KeyValue::Column(read) => Expr::Identifier(quoted(&table.columns[*read].name)),
+            KeyValue::Expression(program, _) => parse_program(program, table)?,
+        },
         None => literal::expression(&Value::Boolean(true)),
     };
     let Some(predicate) = index.predicate() else { return Some(result) };

@@ -47,10 +47,12 @@ impl Arbiter {
     /// Errors: `NoSuchColumn`; `InvalidStatement` when no key of the table is unique in them.
     pub fn for_columns(table: &Table, names: &NameResolver<'_>, target: &[Name]) -> Result<Self> {
         let columns = names.columns(table, target)?;
-        let has_them = |arbiter: &Self| {
-            arbiter.columns.len() == columns.len() && columns.iter().all(|at| arbiter.columns.contains(at))
-        };
-        Self::all_unique_keys(table).into_iter().find(has_them).ok_or_else(|| {
+        let has_them = |key: &[usize]| key.len() == columns.len() && columns.iter().all(|at| key.contains(at));
+        if has_them(&table.primary_key) {
+            return Ok(Self::primary(table));
+        }
+        let index = table.unique_indexes().find(|index| index.declared_columns().is_some_and(|key| has_them(&key)));
+        index.map(|index| Self { columns: index.columns.clone(), is_primary: false }).ok_or_else(|| {
             let message = "ON CONFLICT names columns that are neither the primary key nor those of a unique index";
             Error::new(Code::InvalidStatement, message)
                 .with_sqlstate(sqlstate::INVALID_COLUMN_REFERENCE)

@@ -5,7 +5,7 @@
 //! otherwise a new constraint is dropped again. A batch that could not be undone is also checked beforehand.
 
 use crate::ddl::constraints::{alter_table_change, drop_foreign_key, table_by_id};
-use crate::ddl::preview::query_of_altered_rows;
+use crate::ddl::preview::{key_value, query_of_altered_rows};
 use crate::exec::schema::query_of;
 use crate::exec::{Execution, is_transient};
 use crate::expand::views::walk_tables;
@@ -28,6 +28,8 @@ const UNDO_TIMEOUT: Duration = Duration::from_secs(10);
 /// A query for the key of one row that violates a constraint.
 struct Probe {
     text: String,
+    /// A slower query with the same rows, if `text` returns sort keys instead of values.
+    text_with_values: Option<String>,
     code: Code,
     /// The error message, without the key.
     fault: String,
@@ -52,7 +54,11 @@ impl Probe {
     /// Builds the query as a tree, because an index key may have hidden columns, whose schema the parser rejects in SQL
     /// text.
     fn query(&self) -> Result<Box<Query>> {
-        let mut query = query_of(&self.text)?;
+        self.query_with_text(&self.text)
+    }
+
+    fn query_with_text(&self, text: &str) -> Result<Box<Query>> {
+        let mut query = query_of(text)?;
         if let (SetExpr::Select(select), [ProbedTable { table, alias, .. }]) = (&mut *query.body, &self.tables[..]) {
             select.from = vec![parts::table(&[HIDDEN_COLUMNS_SCHEMA, &table.name], alias)];
         }
@@ -188,7 +194,9 @@ impl Execution<'_> {
         let (mut changes, mut based_on) = (Vec::new(), Vec::new());
         for validation in validations {
             let Some(probe) = probe(validation, &*schema)? else { continue };
-            self.run_probe(&probe, probe.query()?, deadline).await?;
+            if let Err(error) = self.run_probe(&probe, probe.query()?, deadline).await {
+                return Err(self.with_values(error, &probe, deadline).await);
+            }
             based_on.extend(probe.tables.into_iter().map(|it| (it.table.name, it.table.version)));
             changes.push(alter_table_change(
                 &validation.table,
@@ -199,6 +207,14 @@ impl Execution<'_> {
             return Ok(());
         }
         self.cluster.change_schema(SchemaChange::Batch { changes, based_on }, deadline).await
+    }
+
+    /// Looks for the violation again if its error shows sort keys, which mean nothing to a user.
+    async fn with_values(&self, error: Error, probe: &Probe, deadline: Instant) -> Error {
+        let Some(text) = probe.text_with_values.as_ref().filter(|_| error.code == probe.code) else { return error };
+        let again = async { self.run_probe(probe, probe.query_with_text(text)?, deadline).await };
+        let found = again.await.err().filter(|again| again.code == probe.code);
+        found.unwrap_or_else(|| Error { message: probe.fault.clone(), ..error })
     }
 
     async fn run_probe(&self, probe: &Probe, query: Box<Query>, deadline: Instant) -> Result<()> {
@@ -363,7 +379,7 @@ fn orphans(key: &ForeignKey, child: &Table, parent: &Table) -> Probe {
         child.name, key.name, parent.name
     );
     let tables = vec![ProbedTable::new(child, "c", &key.columns), ProbedTable::new(parent, "p", &key.parent_columns)];
-    Probe { text, code: Code::ForeignKeyViolation, fault, constraint: key.name.clone(), tables }
+    Probe { text, text_with_values: None, code: Code::ForeignKeyViolation, fault, constraint: key.name.clone(), tables }
 }
 
 fn nulls(key: &Index, table: &Table) -> Probe {
@@ -373,6 +389,7 @@ fn nulls(key: &Index, table: &Table) -> Probe {
     let fault = format!("a row of table \"{}\" has NULL in the primary key \"{}\"", table.name, key.name);
     Probe {
         text,
+        text_with_values: None,
         code: Code::NullViolation,
         fault,
         constraint: table.key_name().unwrap_or_default(),
@@ -382,16 +399,27 @@ fn nulls(key: &Index, table: &Table) -> Probe {
 
 fn duplicates(index: &Index, table: &Table) -> Probe {
     let columns = qualified("t", table, &index.columns);
-    let text = format!(
-        "SELECT {key} FROM {PUBLIC_SCHEMA}.{} AS t WHERE {} GROUP BY {key} HAVING count(*) > 1 LIMIT 1",
-        quoted_text(&table.name),
-        not_null(&columns, " AND "),
-        key = qualified("t", table, index.columns_of_keys()).join(", ")
-    );
+    let key = qualified("t", table, index.columns_of_keys());
+    let select = |items: &[String]| {
+        format!(
+            "SELECT {} FROM {PUBLIC_SCHEMA}.{} AS t WHERE {} GROUP BY {} HAVING count(*) > 1 LIMIT 1",
+            items.join(", "),
+            quoted_text(&table.name),
+            not_null(&columns, " AND "),
+            key.join(", ")
+        )
+    };
+    let value = |(at, stored): (&usize, &String)| match table.columns[*at].keyed_type() {
+        Some(_) => key_value(table, *at).map(|value| format!("min(CAST({value} AS TEXT))")),
+        None => Some(stored.clone()),
+    };
+    let values: Option<Vec<_>> = index.columns_of_keys().iter().zip(&key).map(value).collect();
+    let (text, text_with_values) = (select(&key), values.filter(|values| *values != key).map(|it| select(&it)));
     let fault =
         format!("table \"{}\" has several rows with one key of the unique index \"{}\"", table.name, index.name);
     Probe {
         text,
+        text_with_values,
         code: Code::DuplicateKey,
         fault,
         constraint: index.name.clone(),

@@ -2,6 +2,7 @@
 //!
 //! A key is a string whose bytes have PostgreSQL's order, and that of an array is the array of its elements' keys.
 //! `with_sort_key` puts the key before the value's text, so that `min` and the like can choose among such strings.
+//! `index_key` computes the bytes that an index stores instead.
 
 use crate::errors::to_datafusion_error;
 use crate::functions::arrays::{array_of, build_list_array, dimensions_and_element_type};
@@ -10,7 +11,7 @@ use crate::functions::jsonb::Operation;
 use crate::functions::{Function, interval_length, nullable, wrong_types_error};
 use crate::limits::value_size::LimitedStringBuilder;
 use crate::types::{stored_type, type_text};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int32Array, make_comparator};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, Int32Array, make_comparator};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
@@ -20,10 +21,12 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, lit,
 };
 use model::interval::Interval;
-use model::{ColumnType, Error, Result, canonical_text};
+use model::{ColumnType, Error, Result, Value, canonical_text, index_key};
 use std::sync::{Arc, LazyLock};
 
 const NAME: &str = "sort_key";
+/// `index_key(text, type)`: the key of `model::index_key` for the text of a value.
+pub const INDEX_KEY_FUNCTION: &str = "index_key";
 /// Separates a sort key from the value that follows it. No key contains it.
 const SEPARATOR: char = ' ';
 
@@ -38,7 +41,7 @@ static WITHOUT_KEY: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
 });
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
-    vec![KEY.clone(), WITH_KEY.clone(), WITHOUT_KEY.clone(), compare_arrays_function()]
+    vec![KEY.clone(), WITH_KEY.clone(), WITHOUT_KEY.clone(), compare_arrays_function(), index_key_function()]
 }
 
 pub fn stored_type_of_expr(value: &Expr, schema: &DFSchema) -> Option<ColumnType> {
@@ -144,6 +147,18 @@ fn remove_key(text: &str, _: ColumnType) -> Result<String> {
     text.split_once(SEPARATOR)
         .map(|(_, value)| value.to_owned())
         .ok_or_else(|| Error::internal("a sort key is missing"))
+}
+
+fn index_key_function() -> Arc<ScalarUDF> {
+    Function::new(INDEX_KEY_FUNCTION, coerce, |_| Ok(nullable(DataType::BinaryView)), index_keys).udf()
+}
+
+fn index_keys(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let ColumnarValue::Scalar(name) = &call.args[1] else { return wrong_types_error(INDEX_KEY_FUNCTION) };
+    let (ty, texts) = (type_from_name(Some(name))?, to_text(&args[0])?);
+    let key = |text: &str| index_key::encode(&Value::Text(text.to_owned()).coerce(ty)?, ty);
+    let keys = texts.as_string_view().iter().map(|text| text.map(key).transpose());
+    Ok(Arc::new(keys.collect::<Result<BinaryViewArray>>().map_err(to_datafusion_error)?))
 }
 
 /// `array_order(a, b)`: -1, 0 or 1. A NULL element is greater than all others; for DataFusion's `<` it is less.

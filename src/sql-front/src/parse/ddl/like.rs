@@ -201,8 +201,9 @@ impl Original<'_> {
         };
         for index in &table.indexes {
             let unique = index.unique || table.global_unique(index).is_some();
-            if unique && !index.is_standalone && index.definition.is_none() {
-                elements.constraints.push(self.key("UNIQUE", &index.columns)?);
+            let is_plain = index.definition.is_none() || index.sort_keys().next().is_some();
+            if let Some(columns) = index.declared_columns().filter(|_| unique && !index.is_standalone && is_plain) {
+                elements.constraints.push(self.key("UNIQUE", &columns)?);
             } else if unique || !serves_foreign_key(&index) {
                 let index = Box::new(self.index(index)?);
                 let (name, table) = (plain_name(&default_name(bare_name, &index)), new.clone());

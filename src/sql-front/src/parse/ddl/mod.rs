@@ -406,6 +406,11 @@ impl CreateTableBuilder<'_, '_> {
             }
             table.columns.push(draft.finish(in_key));
         }
+        for index in std::mem::take(&mut table.indexes) {
+            table.add_index(index.with_sort_keys(&table));
+        }
+        // A new table has no rows whose key columns would have to be filled.
+        table.rewrites.derived.clear();
         for at in 0..table.indexes.len() {
             if !table.is_sharding_key_within(&table.indexes[at].columns) {
                 table.indexes[at].unique = false;
@@ -535,9 +540,11 @@ impl CreateTableBuilder<'_, '_> {
 fn by_unique_columns(indexes: &[Index], columns: &[ColumnDraft]) -> Option<Distribution> {
     let (first, others) = indexes.split_first()?;
     let is_in_all = |column: &&usize| others.iter().all(|index| index.columns.contains(column));
-    let is_not_null =
-        |column: &&usize| columns[**column].nullable == Some(false) && columns[**column].expression.is_none();
-    let key: Vec<usize> = first.columns.iter().filter(is_in_all).filter(is_not_null).copied().collect();
+    let can_shard = |at: &&usize| {
+        let column = &columns[**at];
+        column.nullable == Some(false) && column.expression.is_none() && column.ty.can_be_in_key()
+    };
+    let key: Vec<usize> = first.columns.iter().filter(is_in_all).filter(can_shard).copied().collect();
     (!key.is_empty()).then(|| Distribution::Sharded { key, tier: DEFAULT_TIER.into() })
 }
 

@@ -357,7 +357,15 @@ impl StatementScope {
             self.search(&search, deadline).map(|found| found.iter().position(|rows| rows.len() > 1))
         };
         let Some(at) = find_duplicate(false)? else { return Ok(()) };
-        let key = values.get(at).and_then(|it| violated_key(table.id, &index.columns, it, KeyFault::Duplicate));
+        let key = match index.sort_keys().next() {
+            None => values.get(at).and_then(|it| violated_key(table.id, &index.columns, it, KeyFault::Duplicate)),
+            // Only the row has the values that its sort keys stand for.
+            Some(_) => {
+                let has_key = |row: &&[u8]| values_of(layout, row, &index.columns).ok().as_ref() == values.get(at);
+                let row = rows.iter().rev().filter_map(|row| row.new.as_ref().map(|it| &it[..])).find(has_key);
+                row.and_then(|row| layout.violated_key(row, &index.columns, KeyFault::Duplicate))
+            }
+        };
         let error = crud::batch::duplicate_key_error(&table.name, Some(&index.name)).with_key(key);
         let is_newer = self.transaction.has_snapshot() && find_duplicate(true)?.is_none();
         Err(match is_newer {

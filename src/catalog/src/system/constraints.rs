@@ -178,7 +178,7 @@ fn constraint_column_usage(state: &State) -> Rows {
         rows.extend(column_names(table, columns).map(row));
     };
     for table in tables(state) {
-        keys(table).into_iter().for_each(|(name, _, columns)| add(table, &name, table, columns));
+        keys(table).into_iter().for_each(|(name, _, columns)| add(table, &name, table, &columns));
         for check in &table.checks {
             add(table, &check.name, table, &Vec::from_iter(check.program.columns().collect::<BTreeSet<_>>()));
         }

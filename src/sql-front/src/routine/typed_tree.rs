@@ -120,6 +120,8 @@ fn is_call_of_host(node: &Expr) -> bool {
 fn can_evaluate(node: &Expr) -> bool {
     match node.operation {
         Operation::Call(entry) if entry.body.is_none() => Generator::named(&entry.signature.name).is_some(),
+        // In a query it returns an array, and programs use it as one.
+        Operation::Call(entry) if entry.signature.name == "array_dims" => false,
         // The evaluation after a call must take the same branches as the one before it.
         Operation::Call(entry) => entry.volatility < Volatility::Volatile,
         Operation::Any(entry) | Operation::All(entry) => entry.body.is_some(),

@@ -80,6 +80,16 @@ pub fn check_same_fields(first: &Type, second: &Type) -> Result<()> {
     }
 }
 
+/// Reads the text in a parameter when it is evaluated, as a literal is read when it is bound.
+fn read_parameter(parameter: Expr, target: &Type) -> Result<Expr> {
+    let ty = target.without_modifier();
+    match (target.modifier(), ty.base()) {
+        (Modifier::LastUnit(_), _) => Err(crate::errors::unsupported("a parameter as an interval with a unit")),
+        (_, Base::TEXT | Base::VARCHAR | Base::BPCHAR | Base::UNKNOWN) => Ok(Expr { ty, ..parameter }),
+        _ => Ok(Expr::new(Operation::CastViaText, [Expr { ty: Type::TEXT, ..parameter }], ty)),
+    }
+}
+
 impl Binder<'_> {
     /// Errors: `WrongType` if the context allows no such cast; those of reading a literal.
     pub(crate) fn coerce(&mut self, expr: Expr, target: &Type, context: CastContext) -> Result<Expr> {
@@ -117,6 +127,9 @@ impl Binder<'_> {
     fn give_type(&mut self, expr: Expr, target: &Type) -> Result<Expr> {
         let ty = target.without_modifier();
         if let Operation::Parameter(position) = expr.operation {
+            if self.are_parameters_literals {
+                return read_parameter(expr, target);
+            }
             let known = &mut self.parameters[position];
             if !known.is_unknown() && !known.is_same(&ty) {
                 let message = format!("parameter ${} is used as {known} and as {ty}", position + 1);

@@ -89,6 +89,7 @@ pub struct Binder<'a> {
     catalog: &'a dyn Catalog,
     style: &'a Style,
     parameters: Vec<Type>,
+    are_parameters_literals: bool,
     /// By `ColumnId`.
     columns: Vec<relation::Column>,
     subqueries: Vec<Subquery>,
@@ -121,6 +122,7 @@ impl<'a> Binder<'a> {
             catalog,
             style,
             parameters,
+            are_parameters_literals: false,
             columns: Vec::new(),
             subqueries: Vec::new(),
             with_queries: Vec::new(),
@@ -138,10 +140,17 @@ impl<'a> Binder<'a> {
         }
     }
 
+    /// Treats a parameter without a type as a quoted literal: its value is text, which each use reads as it needs.
+    pub fn with_parameters_as_literals(self) -> Self {
+        Self { are_parameters_literals: true, ..self }
+    }
+
     /// Errors: those of names, types and clauses, with PostgreSQL's SQLSTATE; `Unsupported`; `LimitExceeded`.
     pub fn bind_query(mut self, query: &'a ast::Query) -> Result<BoundQuery> {
         let query = self.query_or_write(query)?;
-        if let Some(position) = self.parameters.iter().position(Type::is_unknown) {
+        if let Some(position) =
+            self.parameters.iter().position(Type::is_unknown).filter(|_| !self.are_parameters_literals)
+        {
             let message = format!("could not determine data type of parameter ${}", position + 1);
             return Err(errors::invalid(sqlstate::INDETERMINATE_DATATYPE, message).with_hint("add a cast"));
         }

@@ -9,6 +9,7 @@
 //! them in memory.
 
 mod budget;
+pub mod building;
 mod evaluate;
 pub mod executor;
 mod explain;

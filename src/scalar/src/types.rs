@@ -102,6 +102,22 @@ impl Type {
         Self::Base(Base::of_spelling(stored, spelling).0, modifier)
     }
 
+    /// The type of a column for these values; None if there is none. A NUMERIC may have more digits than it holds.
+    pub fn column_type(&self) -> Option<ColumnType> {
+        match *self {
+            Self::Enum(definition) => Some(ColumnType::Enum(definition)),
+            Self::Array(ref element) => element.column_type().map(ColumnType::array),
+            Self::Record(_) => None,
+            Self::Base(Base::BPCHAR, Modifier::Length(length)) => Some(ColumnType::Char { length }),
+            // The result of a function that returns nothing is an empty text.
+            Self::Base(Base::NAME | Base::VOID, _) => Some(ColumnType::Text),
+            Self::Base(Base::INTERVAL, _) => Some(ColumnType::Interval),
+            Self::Base(Base::INET, _) => Some(ColumnType::Inet),
+            Self::Base(Base::BIT | Base::VARBIT, _) => Some(ColumnType::Bit { length: None, is_varying: true }),
+            Self::Base(other, _) => other.column_type(),
+        }
+    }
+
     pub fn base(&self) -> Base {
         match self {
             Self::Base(base, _) => *base,

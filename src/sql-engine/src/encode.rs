@@ -20,7 +20,7 @@ use model::value::parse_uuid;
 use model::{Code, ColumnType, Decimal, Error, Result, Value};
 use sql_functions::errors::from_datafusion_error;
 use sql_functions::functions::{convert::to_text, interval_text};
-use sql_functions::types::column_type_from_metadata;
+use sql_functions::types::{ENCODED_MARK, column_type_from_metadata};
 
 /// Appends each row of a batch as an array. `schema` is the result's, which has type marks that the batch may lack.
 pub fn write_batch(batch: &RecordBatch, schema: &Schema, out: &mut Vec<u8>) -> Result<()> {
@@ -79,6 +79,10 @@ fn writer<'a>(array: &'a ArrayRef, field: &Field) -> Result<Writer<'a>> {
         DataType::Float64 => primitive_writer::<Float64Type>(array, |value, out| write_double(out, value)),
         DataType::Decimal128(_, scale) => decimal_writer(array, *scale)?,
         DataType::Utf8View => string_writer(array, field),
+        DataType::BinaryView if field.metadata().contains_key(ENCODED_MARK) => {
+            let array: &BinaryViewArray = array.as_binary_view();
+            Box::new(move |row, out| out.extend_from_slice(array.value(row)))
+        }
         DataType::BinaryView => {
             let array: &BinaryViewArray = array.as_binary_view();
             Box::new(move |row, out| write_bin(out, array.value(row)))

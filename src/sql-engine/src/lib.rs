@@ -15,6 +15,7 @@
 //! | `query` | takes a query through all its steps, and collects or streams its rows |
 //! | `expression` | plans a scalar expression outside any query |
 //! | `session` | DataFusion's rules and settings |
+//! | `planner` | the interface of a planner that replaces the engine's own steps |
 //! | `lowering` | converts logical plans for the light executor |
 //! | `explain`, `encode` | format plans and rows |
 //! | `distribution` | decides where each part of a plan runs |
@@ -30,6 +31,7 @@ pub mod explain;
 pub mod expression;
 mod lowering;
 mod plan;
+mod planner;
 mod query;
 mod resolve;
 mod rewrite;
@@ -50,7 +52,7 @@ pub mod planning {
     pub use crate::plan::semantics::evaluation_order::guard_with_case;
     pub use crate::plan::semantics::materialize::{NAME_PREFIX as MATERIALIZED_PREFIX, is_self_contained};
     pub use crate::plan::unnest::{PARTIAL_FUNCTION, outer_columns_of};
-    pub use crate::session::Planner;
+    pub use crate::planner::Planner;
 }
 
 /// The decoders of stored tuples and of frames, exported for tests that feed them arbitrary bytes.
@@ -82,9 +84,12 @@ pub fn runtime(threads: usize) -> Result<tokio::runtime::Runtime> {
 /// Decodes a fragment of the light executor. May be called on a fiber, because it runs on a stack of its own.
 ///
 /// Errors: `Argument` or `Internal` for malformed bytes.
-pub fn decode_light_fragment(bytes: &[u8]) -> Result<light::Fragment> {
+pub fn decode_light_fragment(bytes: &[u8], planner: Option<&dyn planner::Planner>) -> Result<light::Fragment> {
     static FUNCTIONS: LazyLock<TaskContext> = LazyLock::new(|| Session::new().function_registry());
-    let load = |definition: &[u8]| lowering::load_kernel(definition, &FUNCTIONS);
+    let load = |definition: &[u8]| {
+        let of_planner = planner.and_then(|planner| planner.load_kernel(definition));
+        of_planner.unwrap_or_else(|| lowering::load_kernel(definition, &FUNCTIONS))
+    };
     stacker::grow(STACK_BYTES, || light::Fragment::decode(bytes, &load))
 }
 

@@ -33,6 +33,7 @@ use crate::plan::workarounds::simplify::GuardedSimplify;
 use crate::plan::workarounds::sort_keys::KeepSortKeys;
 use crate::plan::workarounds::volatile_joins::GuardedJoinElimination;
 use crate::plan::workarounds::window_keys;
+use crate::planner::Planner;
 use crate::resolve::{Output, resolve};
 use crate::rewrite::{
     interpreted, is_rewritten_aggregate, long_chains, rewrite_query, shared_queries, untyped, volatile,
@@ -48,9 +49,7 @@ use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::logical_expr::planner::ContextProvider;
 use datafusion::logical_expr::planner::ExprPlanner;
-use datafusion::logical_expr::{AggregateUDF, ScalarUDF};
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use datafusion::optimizer::{AnalyzerRule, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -91,22 +90,6 @@ pub struct Session {
     state: SessionState,
     runtime: RuntimeEnv,
     planner: Option<Arc<dyn Planner>>,
-}
-
-/// Builds finished logical plans, in place of `resolve`, `rewrite`, DataFusion's SQL planner and the passes on types.
-pub trait Planner: Send + Sync {
-    /// The functions that its plans call, beside the engine's.
-    fn functions(&self) -> (Vec<Arc<ScalarUDF>>, Vec<Arc<AggregateUDF>>);
-
-    /// Returns the plan of a query, and the names of its columns. `names` has the tables and the engine's functions.
-    ///
-    /// Errors: name and type errors.
-    fn plan(
-        &self,
-        names: &dyn ContextProvider,
-        schema: &dyn Schema,
-        query: &Query,
-    ) -> Result<(LogicalPlan, Vec<String>)>;
 }
 
 /// Plans have one partition and no RepartitionExec: parallelism comes from the cluster, and other threads serve other
@@ -221,6 +204,11 @@ impl Session {
         Self { state: builder.build(), runtime, planner }
     }
 
+    /// None if the engine's own steps plan the queries of this caller.
+    pub fn planner_for(&self, schema: &dyn Schema) -> Option<&dyn Planner> {
+        self.planner.as_deref().filter(|planner| planner.serves(schema))
+    }
+
     /// Returns the names of the scalar, aggregate and window functions, in this order.
     pub fn function_names(&self) -> [Vec<&String>; 3] {
         let state = &self.state;
@@ -250,8 +238,8 @@ impl Session {
         purpose: Purpose<'_>,
         products: &ProductScale,
     ) -> Result<(LogicalPlan, Vec<Output>, Vec<SharedSubplan>)> {
-        if let Some(planner) = &self.planner {
-            return self.plan_with(&**planner, schema, query);
+        if let Some(planner) = self.planner_for(&**schema) {
+            return self.plan_with(planner, schema, query);
         }
         let (params, placeholders): (&[Value], _) = match purpose {
             Purpose::Statement(params) => (params, None),

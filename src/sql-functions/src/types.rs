@@ -32,6 +32,11 @@ use std::sync::Arc;
 
 /// The field metadata key that holds the column type of a string field: UUID, JSON or CHAR(n).
 pub const TYPE_MARK: &str = "picodata.type";
+/// The key that holds the type of a result's column whose values are already MessagePack. Arrow has no type for a
+/// NUMERIC with a scale for each value, or for arrays of any dimensions.
+pub const ENCODED_MARK: &str = "picodata.encoded";
+/// The key that holds the OID of a field's type, where its Arrow type does not tell it.
+pub const POSTGRES_TYPE_MARK: &str = "picodata.pg_type";
 pub const UTC: &str = "+00:00";
 
 #[deny(clippy::wildcard_enum_match_arm)]
@@ -97,6 +102,7 @@ pub fn with_type_marks_of(planned: &Schema, result: &Schema) -> SchemaRef {
         let unmarked = Field::new(field.name(), field.data_type().clone(), field.is_nullable());
         match column_type_from_metadata(planned).filter(|ty| can_have_mark(field.data_type(), *ty)) {
             Some(ty) => with_type_mark(unmarked, ty),
+            None if encoded_type(planned).is_some() => unmarked.with_metadata(planned.metadata().clone()),
             None => unmarked,
         }
     });
@@ -107,6 +113,10 @@ pub fn with_type_marks_of(planned: &Schema, result: &Schema) -> SchemaRef {
 /// none.
 pub fn column_type_from_metadata(field: &Field) -> Option<ColumnType> {
     field.metadata().get(TYPE_MARK).and_then(|mark| parse_type(mark))
+}
+
+fn encoded_type(field: &Field) -> Option<ColumnType> {
+    field.metadata().get(ENCODED_MARK).and_then(|mark| parse_type(mark))
 }
 
 /// Whether a mark can be that of a field of this type. A CAST passes the mark of its operand on to any type.
@@ -121,6 +131,7 @@ pub fn can_have_mark(ty: &DataType, mark: ColumnType) -> bool {
 pub fn stored_type(field: &Field) -> Option<ColumnType> {
     column_type_from_metadata(field)
         .filter(|ty| can_have_mark(field.data_type(), *ty))
+        .or_else(|| encoded_type(field))
         .or_else(|| stored_type_of(field.data_type()))
 }
 
@@ -164,6 +175,9 @@ pub fn result_type(field: &Field) -> ResultType {
     {
         return ty.into();
     }
+    if let Some(ty) = encoded_type(field) {
+        return ty.into();
+    }
     match field.data_type() {
         DataType::Boolean => ResultType::Boolean,
         DataType::Int8 | DataType::Int16 | DataType::UInt8 => ResultType::SmallInt,
@@ -195,7 +209,7 @@ pub fn result_type(field: &Field) -> ResultType {
 
 /// Returns the type in which a PostgreSQL client can receive a field; `unknown` for a NULL without a type.
 pub fn postgres_type(field: &Field) -> Type {
-    let marked = field.metadata().get("picodata.pg_type").and_then(|oid| oid.parse().ok()).map(Type);
+    let marked = field.metadata().get(POSTGRES_TYPE_MARK).and_then(|oid| oid.parse().ok()).map(Type);
     let column = stored_type(field).filter(|ty| {
         matches!(ty, ColumnType::Enum(_) | ColumnType::Array(_)) && field.metadata().contains_key(TYPE_MARK)
     });

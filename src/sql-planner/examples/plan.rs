@@ -1,44 +1,30 @@
 //! Serves a cluster in memory to `test/cluster/binding`. Each line of the input and of the output is JSON.
 //!
 //! A request is `["reset", replicasets]`, `["run", text]` for the usual front end, or `["bind", text]` for the binder.
+//! `["light", text]` is the binder with the light executor, and `["usual light", text]` the usual front end with it.
 //! The binder's results have the text of each value, and the type in place of each column's name.
 
-use binder::Binder;
-use datafusion::logical_expr::planner::ContextProvider;
-use datafusion::logical_expr::{AggregateUDF, LogicalPlan, ScalarUDF};
+use binder::relation::BoundQuery;
 use model::msgpack::Reader;
-use model::{Result, Value};
+use model::{ExecutorChoice, Result, Value};
 use postgres::datetime::DateOrder;
 use postgres::values::Style;
 use scalar::{Expr, Operation, Type};
 use serde_json::json;
 use sql::testing::Session;
-use sql_cluster::Schema;
 use sql_cluster::result::StatementResult;
-use sql_engine::planning::Planner;
-use sqlparser::ast::Query;
+use sql_planner::BinderPlanner;
 use std::sync::Arc;
 
-struct PrintingPlanner;
+const PLANNER: BinderPlanner = BinderPlanner {
+    style: |_| Some(Style { date_order: Some(DateOrder::Mdy), ..Style::default() }),
+    outputs: print_outputs,
+};
 
-impl Planner for PrintingPlanner {
-    fn functions(&self) -> (Vec<Arc<ScalarUDF>>, Vec<Arc<AggregateUDF>>) {
-        sql_planner::functions()
-    }
-
-    fn plan(
-        &self,
-        names: &dyn ContextProvider,
-        schema: &dyn Schema,
-        query: &Query,
-    ) -> Result<(LogicalPlan, Vec<String>)> {
-        let style = Style { date_order: Some(DateOrder::Mdy), now_us: Some(schema.now_us()), ..Style::default() };
-        let mut bound = Binder::new(&sql_planner::SchemaCatalog(schema), &style, Vec::new()).bind_query(query)?;
-        let types = bound.query.fields().iter().map(|field| format!("{:#}", field.ty.without_modifier())).collect();
-        for output in &mut bound.query.outputs {
-            output.value = Expr::new(Operation::CastViaText, [output.value.clone()], Type::TEXT);
-        }
-        Ok((sql_planner::plan(&bound, &[], &style, names)?, types))
+fn print_outputs(bound: &mut BoundQuery) {
+    for output in &mut bound.query.outputs {
+        output.name = format!("{:#}", output.value.ty.without_modifier());
+        output.value = Expr::new(Operation::CastViaText, [output.value.clone()], Type::TEXT);
     }
 }
 
@@ -64,7 +50,7 @@ fn reply(answer: Result<StatementResult>) -> serde_json::Value {
 }
 
 fn main() {
-    let new_cluster = |replicasets| Session::pair_with_planner(replicasets, Arc::new(PrintingPlanner)).map(Arc::new);
+    let new_cluster = |replicasets| Session::pair_with_planner(replicasets, Arc::new(PLANNER)).map(Arc::new);
     let (runtime, mut sessions) = (sql_engine::runtime(1).unwrap(), new_cluster(1));
     for (number, line) in std::io::stdin().lines().enumerate() {
         let (verb, text): (String, String) = serde_json::from_str(&line.unwrap()).unwrap();
@@ -73,11 +59,14 @@ fn main() {
             println!("null");
             continue;
         }
-        let session = sessions[usize::from(verb == "bind")].clone();
+        let session = sessions[usize::from(verb == "bind" || verb == "light")].clone();
+        let choice = if verb.ends_with("light") { ExecutorChoice::Light } else { ExecutorChoice::DataFusion };
         // On a thread of the runtime: planning needs a deep stack.
         println!(
             "{}",
-            runtime.block_on(runtime.spawn(async move { reply(session.run(number, &text).await) })).unwrap()
+            runtime
+                .block_on(runtime.spawn(async move { reply(session.run_with(number, &text, &[], choice).await) }))
+                .unwrap()
         );
     }
 }

@@ -4,7 +4,7 @@ use binder::{Catalog, TableDescription};
 use model::namespace::PUBLIC_SCHEMA;
 use model::user_type::UserType;
 use scalar::{Field, Type};
-use sql_cluster::Schema;
+use sql_cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use std::sync::Arc;
 
 /// It expects the stored names, which the front end puts into a query.
@@ -14,10 +14,13 @@ impl Catalog for SchemaCatalog<'_> {
     fn table(&self, name: &[String]) -> Option<Arc<TableDescription>> {
         let table = match name {
             [name] => self.0.table(name)?,
-            [schema, name] if schema == PUBLIC_SCHEMA => self.0.table(name)?,
+            [schema, name] if schema == PUBLIC_SCHEMA || schema == HIDDEN_COLUMNS_SCHEMA => self.0.table(name)?,
             _ => return None,
         };
-        let visible: Vec<usize> = table.visible_positions().collect();
+        // The front end's query for the rows of an UPDATE or DELETE also names a hidden key.
+        let is_whole = name.len() == 2 && name[0] == HIDDEN_COLUMNS_SCHEMA;
+        let visible: Vec<usize> =
+            if is_whole { (0..table.columns.len()).collect() } else { table.visible_positions().collect() };
         let columns = visible.iter().map(|position| &table.columns[*position]);
         let key = table.primary_key.iter().map(|part| visible.iter().position(|position| position == part));
         Some(Arc::new(TableDescription {

@@ -7,8 +7,8 @@
 //! | all others      | that of a table's column           |                                                    |
 
 use datafusion::arrow::array::{
-    Array, ArrayRef, ArrowPrimitiveType, AsArray, BinaryViewBuilder, BooleanArray, ListArray, PrimitiveArray,
-    StringViewBuilder,
+    Array, ArrayRef, ArrowPrimitiveType, AsArray, BinaryArray, BinaryViewBuilder, BooleanArray, ListArray,
+    PrimitiveArray, StringViewBuilder,
 };
 use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::datatypes::{
@@ -25,6 +25,8 @@ use sql_functions::types::arrow_type;
 use std::sync::Arc;
 
 pub const PACKED: DataType = DataType::BinaryView;
+/// MessagePack as clients get it. Only the columns of a result have this form, and nothing reads it.
+pub const ENCODED: DataType = DataType::Binary;
 pub const NARROW_DIGITS_MAX: u8 = 38;
 const WIDE_DIGITS_MAX: u8 = 76;
 
@@ -68,6 +70,19 @@ impl Digits {
         Self { whole: self.whole.max(other.whole), scale: self.scale.max(other.scale) }
     }
 
+    pub fn of_sum(self, other: Self) -> Self {
+        Self { whole: self.max(other).whole + 1, ..self.max(other) }
+    }
+
+    pub fn of_product(self, other: Self) -> Self {
+        Self { whole: self.whole + other.whole, scale: self.scale + other.scale }
+    }
+
+    /// Those that hold the values of all alternatives. None unless they have one scale.
+    pub fn common(all: impl Iterator<Item = Option<Self>>) -> Option<Self> {
+        all.reduce(|all, next| all.zip(next).filter(|(a, b)| a.scale == b.scale).map(|(a, b)| a.max(b))).flatten()
+    }
+
     /// None if no decimal has so many.
     pub fn form(self) -> Option<DataType> {
         let precision = self.whole.checked_add(self.scale).filter(|digits| *digits <= WIDE_DIGITS_MAX)?;
@@ -76,7 +91,7 @@ impl Digits {
     }
 }
 
-fn mismatch() -> Error {
+pub fn mismatch() -> Error {
     Error::internal("a value does not fit the form of its column")
 }
 
@@ -180,6 +195,14 @@ pub fn write(values: &[Value], ty: &Type, form: &DataType) -> Result<ArrayRef> {
         }),
         DataType::Utf8View => write_texts(values),
         DataType::BinaryView => Ok(write_binary(values, ty.base() != Base::BYTEA)),
+        DataType::Binary => {
+            let encoded = |value: &Value| {
+                let mut bytes = Vec::new();
+                value.write_result(&mut bytes);
+                (!value.is_null()).then_some(bytes)
+            };
+            Ok(Arc::new(values.iter().map(encoded).collect::<BinaryArray>()))
+        }
         DataType::List(item) => {
             let lists = values
                 .iter()

@@ -1,24 +1,30 @@
-//! Turns the binder's typed tree into a logical plan of DataFusion, in which no type is left to infer.
+//! Turns the binder's typed tree into a logical plan for DataFusion or for the light executor, in which no type is
+//! left to infer.
 //!
 //! Comparisons, logic and join keys become DataFusion's own operators, so that its optimizer and the choice of indexes
 //! see them. Everything else is a *kernel* that evaluates a part of the typed tree. So far only tests use this crate.
 //!
 //! | | |
 //! |---|---|
+//! | `entry` | the planner that the engine calls |
+//! | `lowering` | plans for the light executor; the folders below are for DataFusion |
 //! | `relations` | scans, joins, groups, windows, set operations and WITH |
 //! | `exprs` | expressions, and the keys by which rows are compared |
 //! | `kernels` | the functions that the plans call |
 //! | `forms` | the Arrow types that hold the values of each type |
+//! | `results` | the types and forms of a statement's columns |
 //! | `catalog` | the schema as the binder sees it |
 
 mod catalog;
+mod entry;
 mod exprs;
 mod forms;
 mod kernels;
+mod lowering;
 mod relations;
+mod results;
 
-pub use catalog::SchemaCatalog;
-pub use kernels::functions;
+pub use entry::BinderPlanner;
 
 use binder::relation::BoundQuery;
 use datafusion::common::Column;
@@ -35,7 +41,7 @@ use std::collections::BTreeMap;
 /// Builds the plan of one execution, with the values of its parameters.
 ///
 /// Errors: `Unsupported`; those of constants that the plan depends on, such as a negative LIMIT.
-pub fn plan(
+fn plan(
     query: &BoundQuery,
     parameters: &[Value],
     style: &Style,

@@ -115,6 +115,11 @@ impl Parameters {
         placeholder.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(self.skipped + 1)
     }
 
+    /// Whether an argument is an array, of whose elements the statement has the type.
+    pub fn is_array(&self, argument: usize) -> bool {
+        self.types.get(argument).is_some_and(|(_, is_array)| *is_array)
+    }
+
     /// The placeholder of one of the current times.
     pub fn time_placeholder(&self, time: ParameterType) -> Option<String> {
         self.types.iter().position(|(ty, _)| *ty == time).map(|at| self.placeholder(at))

@@ -1,1 +1,1 @@
-"""Compares the crates `binder` and `scalar` with PostgreSQL directly, without a cluster."""
+"""Compares the crates `binder` and `scalar` with PostgreSQL, mostly without a cluster."""

@@ -1,14 +1,15 @@
 """Runs queries through the binder and its planner on a cluster in memory, and compares them with PostgreSQL.
 
-files: the queries of test/sql. random: those of the differential tester. tpch: TPC-H, with the processor time of
-both front ends in alternating turns. Types and the text of each value must be equal; floats may differ by rounding.
+files: the queries of test/sql. random: those of the differential tester. tpch: TPC-H. Each query runs on DataFusion and
+on the light executor, which may decline it. Types and the text of each value must be equal; floats may differ
+by rounding.
 """
 
 import argparse
+import collections
 import contextlib
 import csv
 import itertools
-import math
 import pathlib
 import re
 import sys
@@ -58,6 +59,8 @@ class Queries(Tally):
     def __init__(self, cluster, reference, replicasets=3):
         super().__init__()
         self.cluster, self.reference, self.replicasets = cluster, reference, replicasets
+        # How many queries the light executor runs with each front end, and those that it loses with the binder.
+        self.light_counts, self.lost = collections.Counter(), {}
 
     def reset(self):
         self.cluster.request(["reset", str(self.replicasets)])
@@ -76,10 +79,23 @@ class Queries(Tally):
         return ("sqlstate" in self.cluster.request(["run", text])) == ("sqlstate" in self.theirs(text))
 
     def ask(self, text, is_ordered, place=""):
-        results = (self.cluster.request(["bind", text]), self.theirs(text))
-        ours, theirs = (as_answer(without_scales(it) if " INTERSECT " in text else it, is_ordered) for it in results)
+        def answer(result):
+            return as_answer(without_scales(result) if " INTERSECT " in text else result, is_ordered)
+
+        ours, theirs = answer(self.cluster.request(["bind", text])), answer(self.theirs(text))
         self.add(f"{place} {text}", ours, theirs, name=re.sub(r"\d+", "", ours.message)[:60])
+        if not ours.is_error:
+            self._ask_light(answer(self.cluster.request(["light", text])), theirs, text, place)
         return ours
+
+    def _ask_light(self, ours, theirs, text, place):
+        """After any error of the light executor, DataFusion would run the query."""
+        is_usual_light = "rows" in self.cluster.request(["usual light", text])
+        self.light_counts.update(usual=is_usual_light, binder=not ours.is_error)
+        if ours.is_error and is_usual_light:
+            self.lost.setdefault(ours.message, []).append(text)
+        if ours.text == "error XX000" or not ours.is_error and ours.text != theirs.text:
+            self.add(f"{place} on the light executor: {text}", ours, theirs)
 
     def file(self, path):
         """Runs the records that are for both servers, up to a statement that only one of them accepts."""
@@ -127,25 +143,13 @@ class Queries(Tally):
                 assert self.run(f"INSERT INTO {table} VALUES {values}")
         self.reference.run(f"ANALYZE {table}")
 
-    def _processor_ms(self):
-        threads = pathlib.Path(f"/proc/{self.cluster.process.pid}/task").glob("*/schedstat")
-        return sum(int(path.read_text().split()[0]) for path in threads) / 1e6
-
-    def time(self, text, turns):
-        """Returns the least processor time of the usual front end and of the binder."""
-        best = {"run": math.inf, "bind": math.inf}
-        for verb in [*best] * turns:
-            began = self._processor_ms()
-            assert "rows" in self.cluster.request([verb, text])
-            best[verb] = min(best[verb], self._processor_ms() - began)
-        return tuple(best.values())
-
-
-def print_times(queries, scale, turns):
-    times = {f"Q{number}": queries.time(text, turns) for number, text in tpch.queries(scale).items()}
-    times["all"] = tuple(map(sum, zip(*times.values(), strict=True)))
-    for name, (usual, bound) in times.items():
-        print(f"{name:4} {usual:8.1f} ms, with the binder {bound:8.1f} ms: {bound / usual:.2f}")
+    def print(self, examples):
+        super().print(examples)
+        lost = sorted(self.lost.items(), key=lambda item: -len(item[1]))
+        print("== declined by the light executor only with the binder")
+        for reason, texts in lost[:examples]:
+            print(f"{len(texts)} x {reason}: {min(texts, key=len)}")
+        print("on the light executor:", dict(self.light_counts))
 
 
 def main():
@@ -156,7 +160,6 @@ def main():
     add("--seed", type=int, default=1)
     add("--queries", type=int, default=1000)
     add("--scale", type=float, default=0.05)
-    add("--turns", type=int, default=5)
     add("--replicasets", type=int, default=3)
     add("--examples", type=int, default=20, help="how many differences of each kind to print")
     add_server_option(parser)
@@ -171,8 +174,6 @@ def main():
         else:
             queries.tpch(options.scale)
         queries.print(options.examples)
-        if options.mode == "tpch":
-            print_times(queries, options.scale, options.turns)
         return 1 if queries.differences else 0
 
 

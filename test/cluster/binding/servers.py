@@ -15,6 +15,11 @@ from harness.instance import ROOT
 PROGRAM = ROOT / "build" / "bind"
 
 
+def binder_environment(folder):
+    """The variables with which an instance plans the queries of its PostgreSQL port with the binder."""
+    return {"PICODATA_FAILPOINTS": str(folder / "failpoint"), "PICODATA_BINDER": "1"}
+
+
 class Answer(NamedTuple):
     text: str
     message: str = ""

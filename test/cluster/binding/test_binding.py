@@ -85,6 +85,7 @@ def test_tpch(planned):
 def test_random_queries(planned):
     planned.random(seed=1, count=300)
     check(planned)
+    assert planned.light_counts["binder"] >= 0.9 * planned.light_counts["usual"] > 0
 
 
 def test_queries_of_the_sql_files(planned):

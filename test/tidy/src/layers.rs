@@ -84,6 +84,7 @@ const LAYERS: [Layers; 5] = [
             "query",
             "expression",
             "session",
+            "planner",
             "lowering",
             "explain",
             "encode",

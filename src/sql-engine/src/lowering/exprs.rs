@@ -6,6 +6,7 @@ use super::{Lowering, Scope, checked};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::expr::{Case, InList, SetQuantifier};
 use datafusion::logical_expr::{self as logical, Between, BinaryExpr, ExprSchemable, Like, Operator};
+use light::building;
 use light::expr::{self as light_expr, Conversion, NumberType};
 use light::planner::unsupported;
 use light::relation::{JoinKind, SubqueryKind};
@@ -14,11 +15,6 @@ use model::program::Comparison;
 use model::{Result, Value};
 use sql_functions::functions::markers::PAD_FUNCTION;
 use sql_functions::functions::session::SESSION_VALUE;
-
-/// The maximum depth of an expression. It is evaluated recursively, on the small stack of a fiber.
-const DEPTH_MAX: usize = 32;
-/// The maximum memory of all expressions of a query.
-const EXPR_BYTES_MAX: usize = 2 << 20;
 
 impl Lowering<'_> {
     /// Lowers an expression of an operator.
@@ -29,22 +25,18 @@ impl Lowering<'_> {
 
     /// Counts memory of the plan. Copies are counted before they are made, because nested ones multiply.
     pub(super) fn charge(&mut self, bytes: usize) -> Result<()> {
-        self.expr_bytes = self.expr_bytes.saturating_add(bytes);
-        match self.expr_bytes {
-            ..=EXPR_BYTES_MAX => Ok(()),
-            _ => Err(unsupported(format!("its expressions take more than {} MiB", EXPR_BYTES_MAX >> 20))),
-        }
+        building::charge(&mut self.expr_bytes, bytes)
     }
 
     /// Like `expr`, for a value that is only compared.
     pub(super) fn operand(&mut self, expr: &logical::Expr, scope: &Scope) -> Result<Expr> {
-        self.expr(expr, scope).map(for_comparison)
+        self.expr(expr, scope).map(Expr::for_comparison)
     }
 
     /// Lowers a part of an expression whose constants are folded.
     pub(super) fn lower_subexpression(&mut self, expr: &logical::Expr, scope: &Scope) -> Result<Expr> {
-        if self.depth >= DEPTH_MAX {
-            return Err(unsupported(format!("an expression in it is nested more than {DEPTH_MAX} levels deep")));
+        if self.depth >= building::DEPTH_MAX {
+            return Err(building::too_deep_error());
         }
         self.depth += 1;
         let lowered = match self.native(expr, scope)? {
@@ -60,7 +52,7 @@ impl Lowering<'_> {
     }
 
     fn compared(&mut self, expr: &logical::Expr, scope: &Scope) -> Result<Box<Expr>> {
-        Ok(Box::new(for_comparison(self.lower_subexpression(expr, scope)?)))
+        Ok(Box::new(self.lower_subexpression(expr, scope)?.for_comparison()))
     }
 
     /// Lowers operands of which only the first is always evaluated.
@@ -155,7 +147,7 @@ impl Lowering<'_> {
             Operator::And => return Ok(Some(Expr::all(self.in_sequence(chained(whole, Operator::And), scope)?))),
             Operator::Or => {
                 let branches = self.in_sequence(chained(whole, Operator::Or), scope)?;
-                return Ok(Some(self.equalities_as_list(Expr::any(branches))));
+                return Ok(Some(Expr::any(branches).equalities_as_list(self.parameters.types.len())));
             }
             Operator::IsDistinctFrom | Operator::IsNotDistinctFrom => {
                 let distinct = Expr::IsDistinct(self.compared(left, scope)?, self.compared(right, scope)?);
@@ -182,49 +174,8 @@ impl Lowering<'_> {
         right: &logical::Expr,
         scope: &Scope,
     ) -> Result<Expr> {
-        let (left, right) = (self.compared(left, scope)?, self.compared(right, scope)?);
-        Ok(match self.array_in(&right) {
-            // `a = ANY($1)` was planned as `a = $1`, with the type of the array's elements.
-            Some(slot) if comparison == Comparison::Equal && right.reads_only(&|read| read == slot) => {
-                Expr::In(left, Box::new(Expr::ListOfArray(slot, right)))
-            }
-            Some(_) => return Err(unsupported("it compares with an expression over an array")),
-            None => Expr::Compare(comparison, left, right),
-        })
-    }
-
-    /// Finds an array argument in an expression, apart from those that inner comparisons have turned into lists.
-    fn array_in(&self, expr: &Expr) -> Option<Slot> {
-        match expr {
-            Expr::Slot(slot) => self.parameters.types.get(*slot).filter(|(_, is_array)| *is_array).map(|_| *slot),
-            Expr::ListOfArray(..) => None,
-            other => other.operands().into_iter().find_map(|operand| self.array_in(operand)),
-        }
-    }
-
-    /// Turns `a = $1 OR a = $2` into a list, which an index can look up.
-    fn equalities_as_list(&self, expr: Expr) -> Expr {
-        let Expr::Or(branches) = &expr else { return expr };
-        let (mut tested, mut items) = (None, Vec::new());
-        for branch in branches {
-            let (value, values) = match branch {
-                Expr::Compare(Comparison::Equal, value, item) => (value, std::slice::from_ref(&**item)),
-                Expr::In(value, list) => match &**list {
-                    Expr::List(values) => (value, &values[..]),
-                    _ => return expr,
-                },
-                _ => return expr,
-            };
-            let is_constant = |item: &Expr| !item.is_volatile() && item.reads_only(&|slot| self.is_argument(slot));
-            if *tested.get_or_insert(value) != value || !values.iter().all(is_constant) {
-                return expr;
-            }
-            items.extend_from_slice(values);
-        }
-        match tested.cloned() {
-            Some(value) => Expr::In(value, Box::new(Expr::List(items))),
-            None => expr,
-        }
+        let operands = [*self.compared(left, scope)?, *self.compared(right, scope)?];
+        Expr::compare(comparison, operands, &|slot| self.parameters.is_array(slot))
     }
 
     fn arithmetic(
@@ -283,17 +234,10 @@ impl Lowering<'_> {
         parts.extend(case.else_expr.is_none().then_some(Expr::NULL));
         self.charge(tested.as_ref().map_or(0, |tested| tested.size_bytes() * case.when_then_expr.len()))?;
         for (branch, tested) in parts.chunks_exact_mut(2).zip(tested.iter().cycle()) {
-            let when = for_comparison(std::mem::replace(&mut branch[0], Expr::NULL));
+            let when = std::mem::replace(&mut branch[0], Expr::NULL).for_comparison();
             branch[0] = Expr::Compare(Comparison::Equal, tested.clone(), Box::new(when));
         }
-        // With its constant conditions decided, `CASE WHEN $1 THEN a = $2 ELSE TRUE END` can use an index.
-        while let [Expr::Constant(condition), _, _, ..] = &parts[..] {
-            if *condition == Value::Boolean(true) {
-                return Ok(parts.swap_remove(1));
-            }
-            parts.drain(..2);
-        }
-        Ok(if parts.len() == 1 { parts.swap_remove(0) } else { Expr::Case(parts) })
+        Ok(Expr::case(parts))
     }
 
     fn in_subquery(&mut self, value: &logical::Expr, subquery: &logical::Subquery, scope: &Scope) -> Result<Expr> {
@@ -322,9 +266,8 @@ impl Lowering<'_> {
         if kind != SubqueryKind::Exists && inner.slots.len() != 1 {
             return Err(unsupported("a subquery in it has several columns"));
         }
-        let may_have_several_rows = matches!(kind, SubqueryKind::Scalar(_)) && !relation.has_at_most_one_row();
-        if is_conditional && (may_have_several_rows || relation.may_fail()) {
-            return Err(unsupported("a subquery that may fail is evaluated only under a condition"));
+        if is_conditional {
+            building::check_conditional_subquery(&relation, kind)?;
         }
         let result = self.new_slot();
         let is_known = |slot: &Slot| {
@@ -339,16 +282,6 @@ impl Lowering<'_> {
 
 fn negated_if(is_negated: bool, expr: Expr) -> Expr {
     if is_negated { expr.negated() } else { expr }
-}
-
-/// Drops conversions that do not change a value's place in the order, so that the planner sees the column.
-fn for_comparison(expr: Expr) -> Expr {
-    match expr {
-        Expr::Convert(Conversion::ToDecimal { .. } | Conversion::ToTimestamp { .. }, operand) => {
-            for_comparison(*operand)
-        }
-        other => other,
-    }
 }
 
 /// The operands of a chain of one operator, from left to right.

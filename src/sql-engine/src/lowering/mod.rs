@@ -18,9 +18,9 @@ pub use kernel::load as load_kernel;
 
 use datafusion::common::{Column, DFSchemaRef};
 use datafusion::logical_expr::LogicalPlan;
+use light::building::Subquery;
 use light::planner::{Query, unsupported};
-use light::relation::JoinKind;
-use light::{Expr, Projection, Relation, Slot};
+use light::{Expr, Projection, Slot};
 use model::{ColumnType, Result};
 use recursion::WorkTable;
 use sql_functions::errors::from_datafusion_error;
@@ -33,9 +33,6 @@ struct Scope {
     schema: DFSchemaRef,
     slots: Vec<Slot>,
 }
-
-/// A subquery of an expression, and the join that computes its value.
-type Subquery = (Relation, JoinKind);
 
 struct Lowering<'p> {
     parameters: &'p Parameters,

@@ -10,8 +10,8 @@ use datafusion::logical_expr::{self as logical, Distinct, JoinType, LogicalPlan,
 use light::planner::unsupported;
 use light::relation::{JoinKind, RowRange, SortKey};
 use light::{Expr, Relation, Slot};
+use model::Result;
 use model::program::Comparison;
-use model::{Engine, Result};
 use std::sync::Arc;
 
 impl Lowering<'_> {
@@ -104,13 +104,10 @@ impl Lowering<'_> {
         if is_whole && provider.as_ref().is_some_and(|provider| provider.downcast_ref::<CteWorkTable>().is_some()) {
             return self.work_table(scan);
         }
-        let Some(source) = source.filter(|source| is_whole && !source.table.is_internal()) else {
+        let Some(source) = source.filter(|_| is_whole) else {
             return Err(unsupported("it reads a system table or a table function"));
         };
-        if source.table.engine == Engine::Vinyl {
-            // A read of vinyl may yield, so a fragment would not see one snapshot.
-            return Err(unsupported("it reads a table on vinyl"));
-        }
+        light::building::check_table(&source.table)?;
         let scope = self.new_scope(&scan.projected_schema);
         let columns = source.columns.iter().copied().zip(scope.slots.iter().copied()).collect();
         Ok((Relation::Table { table: Arc::clone(&source.table), columns }, scope))
@@ -118,7 +115,7 @@ impl Lowering<'_> {
 
     /// Joins the subqueries of the expressions that were just lowered.
     pub(super) fn with_subqueries(&mut self, relation: Relation) -> Relation {
-        self.pending.drain(..).fold(relation, |relation, (subquery, kind)| relation.join(subquery, kind))
+        relation.with_subqueries(self.pending.drain(..))
     }
 
     /// Returns a slot for each expression, and the relation that fills them. A plain column keeps its slot.
@@ -141,22 +138,13 @@ impl Lowering<'_> {
         Ok((self.with_subqueries(relation).compute(computed), slots))
     }
 
-    /// Applies the conditions that cannot fail first, and the others in the order in which they are written.
     fn filter(&mut self, relation: Relation, predicate: &logical::Expr, scope: &Scope) -> Result<Relation> {
-        let (mut first, mut later) = (Vec::new(), Vec::new());
+        let mut conditions = Vec::new();
         for conjunct in split_conjunction(predicate) {
             let condition = self.expr(conjunct, scope)?;
-            match std::mem::take(&mut self.pending) {
-                subqueries if subqueries.is_empty() && !condition.may_fail() => first.push(condition),
-                subqueries => later.push((subqueries, condition)),
-            }
+            conditions.push((std::mem::take(&mut self.pending), condition));
         }
-        let mut relation = relation.filter(Expr::all(first));
-        for (subqueries, condition) in later {
-            self.pending = subqueries;
-            relation = self.with_subqueries(relation).filter(condition);
-        }
-        Ok(relation)
+        Ok(relation.filter_in_safe_order(conditions))
     }
 
     fn join(&mut self, join: &logical::Join) -> Result<(Relation, Scope)> {

@@ -214,8 +214,8 @@ impl Engine {
         }
     }
 
-    /// Plans all queries with another planner. So far only tests do.
-    pub fn with_planner(self, planner: Arc<dyn crate::session::Planner>) -> Self {
+    /// Lets another planner take the callers that it serves. So far only tests do.
+    pub fn with_planner(self, planner: Arc<dyn crate::planner::Planner>) -> Self {
         Self { session: Session::with_planner(Some(planner)), ..self }
     }
 
@@ -290,6 +290,9 @@ impl Engine {
         query: &Query,
         parameters: &Parameters,
     ) -> Result<(light::planner::Query, Vec<ResultColumn>)> {
+        if let Some(planner) = self.session.planner_for(&**schema) {
+            return planner.lower_query(&**schema, query, parameters);
+        }
         let (plan, columns) = self.typed_plan(schema, query, parameters)?;
         Ok((lowering::lower_query(&plan, parameters)?, columns))
     }
@@ -301,6 +304,9 @@ impl Engine {
         query: &Query,
         parameters: &Parameters,
     ) -> Result<(light::Projection, Vec<ResultColumn>)> {
+        if let Some(planner) = self.session.planner_for(&**schema) {
+            return planner.lower_projection(&**schema, query, parameters);
+        }
         let (plan, columns) = self.typed_plan(schema, query, parameters)?;
         Ok((lowering::lower_projection(&plan, parameters)?, columns))
     }
@@ -643,7 +649,7 @@ impl Engine {
             .map_err(from_datafusion_error)?;
         let plan = make_joins_cancellable(plan).map_err(from_datafusion_error)?;
         spill::enable_spilling(plan, &running.site)
-            .and_then(unions::keep_order_of_branches)
+            .and_then(|plan| unions::read_branches_in_turn(plan, true))
             .map_err(from_datafusion_error)
     }
 

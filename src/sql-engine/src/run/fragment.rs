@@ -82,7 +82,7 @@ pub async fn execution_site_for(
 pub fn prepare_fragment(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
     let plan = split_batches::insert_split_nodes(lookups::enable_lookups(plan, site)?)?;
     let plan = make_joins_cancellable(plan)?;
-    spill::enable_spilling(plan, site)
+    crate::run::unions::read_branches_in_turn(spill::enable_spilling(plan, site)?, false)
 }
 
 /// Decodes a fragment's plan and starts it.

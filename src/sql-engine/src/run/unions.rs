@@ -2,12 +2,13 @@
 //! `SELECT ... UNION ALL SELECT 'fallback' LIMIT 1` rely on that.
 //!
 //! DataFusion passes on the rows of whichever branch is ready. Here too all branches start at once if they read from
-//! storages, so that their waits overlap, but each holds its first rows until those before it have ended. The nodes are
-//! added on the router only; `distribution` keeps a union there if its order can be seen.
+//! storages, so that their waits overlap, but each holds its first rows until those before it have ended. Only the
+//! router keeps the order; `distribution` keeps a union there if its order can be seen.
+//!
+//! Operators that can spill would compete for the query's memory, so their branches run one by one everywhere.
 
-use crate::plan::physical::inputs::with_children;
 use crate::run::gather::{GatherExec, transform_local_nodes};
-use crate::run::spill::SpillExec;
+use crate::run::spill::can_spill;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result as DfResult;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -19,17 +20,15 @@ use futures::{StreamExt, TryStreamExt, stream};
 use std::fmt;
 use std::sync::Arc;
 
-/// Puts a `BranchesInTurnExec` above each local union, unless `spill` runs its branches in turn already.
-pub fn keep_order_of_branches(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
+/// Puts a `BranchesInTurnExec` above each local union that needs one. It must follow `enable_spilling`.
+pub fn read_branches_in_turn(plan: Arc<dyn ExecutionPlan>, keeps_order: bool) -> DfResult<Arc<dyn ExecutionPlan>> {
     transform_local_nodes(plan, &mut |node| {
-        if node.is::<CoalescePartitionsExec>() && node.fetch().is_none() {
-            return Ok(Arc::new(BranchesInTurnExec { merge: node }));
-        }
-        let below = node.downcast_ref::<SpillExec>().and_then(SpillExec::union_in_turn);
-        match below.and_then(|below| below.downcast_ref::<BranchesInTurnExec>()) {
-            Some(added) => with_children(&node, vec![added.merge.clone()]),
-            None => Ok(node),
-        }
+        let merge = node.downcast_ref::<CoalescePartitionsExec>().filter(|merge| merge.fetch().is_none());
+        let Some(union) = merge.map(CoalescePartitionsExec::input) else { return Ok(node) };
+        let spills = union.children().into_iter().filter(|branch| can_spill(branch)).count() > 1;
+        // Branches that only compute have no wait to overlap, and their first rows would all take memory at once.
+        let starts_all = !spills && reads_from_storages(union);
+        Ok(if keeps_order || spills { Arc::new(BranchesInTurnExec { merge: node, starts_all }) } else { node })
     })
 }
 
@@ -37,6 +36,8 @@ pub fn keep_order_of_branches(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn 
 #[derive(Debug)]
 pub struct BranchesInTurnExec {
     merge: Arc<dyn ExecutionPlan>,
+    /// Whether the later branches start before the first has ended.
+    starts_all: bool,
 }
 
 impl BranchesInTurnExec {
@@ -73,7 +74,7 @@ impl ExecutionPlan for BranchesInTurnExec {
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(Self { merge: children.pop().unwrap_or_else(|| self.merge.clone()) }))
+        Ok(Arc::new(Self { merge: children.pop().unwrap_or_else(|| self.merge.clone()), ..*self }))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
@@ -81,8 +82,7 @@ impl ExecutionPlan for BranchesInTurnExec {
             return self.merge.execute(partition, context);
         };
         let branches = 0..union.output_partitioning().partition_count();
-        // Branches that only compute have no wait to overlap, and their first rows would all take memory at once.
-        if !reads_from_storages(union) {
+        if !self.starts_all {
             let union = union.clone();
             let rows = stream::iter(branches).map(move |branch| union.execute(branch, context.clone())).try_flatten();
             return Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)));

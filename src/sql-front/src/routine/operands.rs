@@ -78,23 +78,14 @@ fn with_uuids_as_text(value: Value) -> Value {
 /// The type of a variable that can hold the values of a tree; None if there is none. A CHAR has no length yet.
 pub(crate) fn stored_type(ty: &Type) -> Option<ColumnType> {
     match ty {
-        Type::Enum(definition) => Some(ColumnType::Enum(*definition)),
         Type::Array(element) => match stored_type(element)? {
             ColumnType::Char { .. } => None,
             EXACT_NUMERIC => Some(PLAIN_NUMERIC.array()),
             other => Some(other.array()),
         },
-        Type::Record(_) => None,
-        Type::Base(base, _) => match *base {
-            Base::NUMERIC => Some(EXACT_NUMERIC),
-            Base::BPCHAR => Some(ColumnType::Char { length: 0 }),
-            // The result of a function that returns nothing is an empty text.
-            Base::NAME | Base::VOID => Some(ColumnType::Text),
-            Base::INTERVAL => Some(ColumnType::Interval),
-            Base::INET => Some(ColumnType::Inet),
-            Base::BIT | Base::VARBIT => Some(ColumnType::Bit { length: None, is_varying: true }),
-            other => other.column_type(),
-        },
+        Type::Base(Base::NUMERIC, _) => Some(EXACT_NUMERIC),
+        Type::Base(Base::BPCHAR, _) => Some(ColumnType::Char { length: 0 }),
+        other => other.column_type(),
     }
 }
 

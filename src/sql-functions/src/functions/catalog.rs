@@ -137,7 +137,7 @@ pub fn cast_function_name(to: Type) -> String {
 
 /// The metadata of a field that has one of PostgreSQL's types which Arrow cannot tell from others.
 pub fn type_mark(ty: Type) -> HashMap<String, String> {
-    [("picodata.pg_type".to_owned(), ty.0.to_string())].into()
+    [(crate::types::POSTGRES_TYPE_MARK.to_owned(), ty.0.to_string())].into()
 }
 
 #[derive(Debug)]

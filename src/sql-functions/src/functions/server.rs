@@ -31,7 +31,8 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
 
 /// Returns the field of PostgreSQL's type `void`, whose value is an empty string.
 pub fn void_field() -> Field {
-    nullable(DataType::Utf8View).with_metadata([("picodata.pg_type".to_owned(), "2278".to_owned())].into())
+    nullable(DataType::Utf8View)
+        .with_metadata([(crate::types::POSTGRES_TYPE_MARK.to_owned(), "2278".to_owned())].into())
 }
 
 /// Returns the field of a function's result.

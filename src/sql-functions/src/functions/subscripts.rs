@@ -43,7 +43,7 @@ fn array_and_dimension(types: &[DataType]) -> DfResult<Vec<DataType>> {
 }
 
 fn is_vector(field: &Field) -> bool {
-    matches!(field.metadata().get("picodata.pg_type").map(String::as_str), Some("22" | "30"))
+    matches!(field.metadata().get(crate::types::POSTGRES_TYPE_MARK).map(String::as_str), Some("22" | "30"))
 }
 
 /// Returns the length of a dimension, counted from 1; None if the array is NULL or lacks that dimension.

@@ -99,8 +99,10 @@ pub fn call(id: &str, operands: impl Into<Vec<Expr>>, ty: Type) -> DfResult<Expr
 /// The form that holds the values of several expressions of one type.
 pub fn common_form<'v>(values: impl IntoIterator<Item = &'v Lowered>, ty: &Type) -> DataType {
     let forms = values.into_iter().filter(|it| it.as_constant() != Some(&Value::Null)).map(|it| Digits::of(&it.form));
-    let digits = forms.reduce(|all, next| all.zip(next).filter(|(a, b)| a.scale == b.scale).map(|(a, b)| a.max(b)));
-    digits.flatten().filter(|_| ty.is_same(&Type::NUMERIC)).and_then(Digits::form).unwrap_or_else(|| general_form(ty))
+    Digits::common(forms)
+        .filter(|_| ty.is_same(&Type::NUMERIC))
+        .and_then(Digits::form)
+        .unwrap_or_else(|| general_form(ty))
 }
 
 /// Joins conditions as a balanced tree, because DataFusion's passes recurse.

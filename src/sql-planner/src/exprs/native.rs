@@ -46,11 +46,11 @@ fn is_distinct(left: df::Expr, right: df::Expr) -> df::Expr {
 
 fn decimal_arithmetic(sign: &str, left: &Lowered, right: &Lowered) -> DfResult<Option<Lowered>> {
     let (Some(a), Some(b)) = (Digits::of(&left.form), Digits::of(&right.form)) else { return Ok(None) };
-    let sum = Digits { whole: a.max(b).whole + 1, ..a.max(b) };
+    let sum = a.of_sum(b);
     let (kernel, result) = match sign {
         "+" => (Kernel::DecimalAdd, sum),
         "-" => (Kernel::DecimalSubtract, sum),
-        _ => (Kernel::DecimalMultiply, Digits { whole: a.whole + b.whole, scale: a.scale + b.scale }),
+        _ => (Kernel::DecimalMultiply, a.of_product(b)),
     };
     let Some(form) = result.form() else { return Ok(None) };
     let operand = |it: &Lowered, own: Digits| {

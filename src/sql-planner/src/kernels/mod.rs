@@ -7,7 +7,7 @@ mod numeric_sum;
 mod trees;
 
 pub use numeric_sum::NAME as NUMERIC_SUM;
-pub use trees::definition;
+pub use trees::{definition, read_definition};
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;

@@ -33,6 +33,14 @@ pub fn definition(expr: &Expr, style: &Style) -> Vec<u8> {
     out
 }
 
+/// Needs the stack of a query thread.
+///
+/// Errors: `Argument`; `Unsupported` for an entry that this build lacks.
+pub fn read_definition(definition: &[u8]) -> Result<(Expr, Style)> {
+    let mut reader = Reader::new(definition);
+    Ok((encoding::read_expr(&mut reader)?, read_style(&mut reader)?))
+}
+
 fn read_style(reader: &mut Reader<'_>) -> Result<Style> {
     let unknown = || Error::new(Code::Argument, "a fragment has a setting that this instance does not know");
     Ok(Style {
@@ -52,8 +60,7 @@ pub fn evaluate(definition: &[u8], inputs: &[ColumnarValue], rows: usize, form: 
 }
 
 fn evaluate_arrays(definition: &[u8], arrays: &[ArrayRef], rows: usize, form: &DataType) -> Result<ArrayRef> {
-    let mut reader = Reader::new(definition);
-    let (expr, style) = (encoding::read_expr(&mut reader)?, read_style(&mut reader)?);
+    let (expr, style) = read_definition(definition)?;
     let mut columns = vec![Vec::new().into_iter(); arrays.len()];
     for node in expr.nodes() {
         if let Operation::Column(id) = node.operation

@@ -10,7 +10,7 @@ mod set_operations;
 mod sources;
 mod windows;
 
-pub use sources::Derived;
+pub use sources::{Derived, without_padding};
 
 use crate::Planner;
 use crate::exprs::{Lowered, call};
@@ -77,7 +77,8 @@ impl Planner<'_> {
         let (plan, outputs) = self.extend(rows.plan, &outputs)?;
         let plan = self.sorted(plan, &rows.order)?;
         check_volatile_calls(&plan)?;
-        Ok(self.project(plan, &outputs)?.0)
+        let columns = outputs.iter().map(|output| self.result_column(output)).collect::<DfResult<_>>()?;
+        Projection::try_new(columns, Arc::new(plan)).map(LogicalPlan::Projection)
     }
 
     pub(crate) fn relation(&mut self, relation: &Relation) -> DfResult<Rows> {

@@ -11,6 +11,7 @@ use datafusion::common::{DFSchema, TableReference};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, Values};
 use scalar::{ColumnId, Expr, Operation, Type};
+use sql_cluster::HIDDEN_COLUMNS_SCHEMA;
 use sql_engine::planning::{MATERIALIZED_PREFIX, is_self_contained};
 use std::sync::Arc;
 
@@ -35,7 +36,7 @@ fn work_table_name(position: usize) -> String {
 }
 
 /// A NUMERIC without a precision is stored with ten places, of which clients do not see the zeros at the end.
-fn without_padding(stored: Expr) -> DfResult<Option<Expr>> {
+pub fn without_padding(stored: Expr) -> DfResult<Option<Expr>> {
     let trimmed = |number| call("trim_scale(numeric)", [number], Type::NUMERIC);
     Ok(match stored.ty.clone() {
         ty if ty == Type::NUMERIC => Some(trimmed(stored)?),
@@ -83,13 +84,13 @@ impl Planner<'_> {
     }
 
     fn scan(&mut self, table: &TableDescription, ids: &[ColumnId]) -> DfResult<Rows> {
-        let source = self.names.get_table_source(TableReference::bare(table.name.as_str()))?;
+        let source =
+            self.names.get_table_source(TableReference::partial(HIDDEN_COLUMNS_SCHEMA, table.name.as_str()))?;
         let plan =
             LogicalPlanBuilder::scan(TableReference::bare(format!("t{}", self.new_id().0)), source, None)?.build()?;
         let mut trimmed = Vec::new();
-        for (id, (qualifier, field)) in
-            ids.iter().zip(plan.schema().iter()).filter(|(id, _)| self.query.columns[id.0].is_used)
-        {
+        for (id, column) in ids.iter().zip(&table.columns).filter(|(id, _)| self.query.columns[id.0].is_used) {
+            let (qualifier, field) = plan.schema().qualified_field_with_unqualified_name(&column.name)?;
             let (ty, form) = (self.type_of(*id), field.data_type().clone());
             trimmed
                 .extend(without_padding(Expr::column(*id, ty.clone()))?.map(|value| Computed { column: *id, value }));

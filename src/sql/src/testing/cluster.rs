@@ -46,6 +46,8 @@ pub(super) struct Shared {
     pub statistics: Mutex<StatisticsByTable>,
     shuffle: Mutex<ShuffleChoice>,
     runner: OnceLock<FragmentRunner>,
+    /// Loads the kernels of the light executor that are not the engine's.
+    pub planner: OnceLock<Arc<dyn sql_engine::planning::Planner>>,
     counts: Counts,
 }
 
@@ -91,6 +93,7 @@ impl MemoryCluster {
             catalog: Mutex::new(Catalog::new(BUCKET_COUNT)),
             shuffle: Mutex::default(),
             runner: OnceLock::new(),
+            planner: OnceLock::new(),
             counts: Counts::default(),
         };
         Self { shared: Arc::new(shared) }
@@ -100,6 +103,10 @@ impl MemoryCluster {
     pub fn with_runner(self, runner: FragmentRunner) -> Self {
         assert!(self.shared.runner.set(runner).is_ok(), "the runner is set once");
         self
+    }
+
+    pub(super) fn set_planner(&self, planner: Arc<dyn sql_engine::planning::Planner>) {
+        assert!(self.shared.planner.set(planner).is_ok(), "the planner is set once");
     }
 
     pub fn set_shuffle(&self, choice: ShuffleChoice) {

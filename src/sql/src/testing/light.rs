@@ -45,8 +45,10 @@ impl Transport for MemoryHost<'_> {
     fn send(&self, requests: &[(FragmentTarget, Request)]) -> Outcome<Vec<Vec<u8>>> {
         let send = |(site, request): &(FragmentTarget, Request)| match *site {
             FragmentTarget::Replicaset(at) if at != self.at => {
-                let decode =
-                    |_, bytes: Option<&[u8]>| bytes.map(|bytes| decode_light_fragment(bytes).map(Arc::new)).transpose();
+                let planner = self.shared.planner.get().map(|planner| &**planner);
+                let decode = |_, bytes: Option<&[u8]>| {
+                    bytes.map(|bytes| decode_light_fragment(bytes, planner).map(Arc::new)).transpose()
+                };
                 let (request, _) =
                     Request::decode(&request.encode(0, true), &decode)?.expect("a fragment that was sent");
                 let mut response = Vec::new();

@@ -50,7 +50,9 @@ impl Session {
     /// Two clients of a new cluster. The second plans its queries with another planner.
     pub fn pair_with_planner(replicasets: usize, planner: Arc<dyn sql_engine::planning::Planner>) -> [Session; 2] {
         let choice = ExecutorChoice::DataFusion;
-        let second = Self::with_engine(replicasets, choice, Engine::new(MEMORY_BYTES_MAX).with_planner(planner));
+        let second =
+            Self::with_engine(replicasets, choice, Engine::new(MEMORY_BYTES_MAX).with_planner(planner.clone()));
+        second.cluster.set_planner(planner);
         let first =
             Session { cluster: second.cluster.clone(), nodes: second.nodes.clone(), ..Self::new(replicasets, choice) };
         [first, second]

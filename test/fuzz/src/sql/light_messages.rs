@@ -16,7 +16,8 @@ const BUCKET_COUNT: u32 = 16;
 
 pub fn run(data: &[u8]) {
     _ = read_response(data.to_vec());
-    let decode = |_, bytes: Option<&[u8]>| bytes.map(|bytes| decode_light_fragment(bytes).map(Arc::new)).transpose();
+    let decode =
+        |_, bytes: Option<&[u8]>| bytes.map(|bytes| decode_light_fragment(bytes, None).map(Arc::new)).transpose();
     _ = Request::decode(data, &decode);
 }
 

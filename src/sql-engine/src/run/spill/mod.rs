@@ -43,7 +43,6 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
-use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -76,9 +75,6 @@ type Batches = BoxStream<'static, DfResult<RecordBatch>>;
 pub fn enable_spilling(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
     let Some(folder) = &site.spill_folder else { return Ok(plan) };
     transform_local_nodes(plan, &mut |node| {
-        if merges_spilling_branches(&node) {
-            return Ok(Arc::new(SpillExec { child: node, position: Position::AboveUnion }));
-        }
         if let Some(limit) = node.fetch().filter(|_| node.is::<SortExec>()) {
             let position = Position::BelowLimitedSort(limit);
             let input = SpillExec { child: node.children()[0].clone(), position };
@@ -98,15 +94,10 @@ pub fn enable_spilling(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> Df
     })
 }
 
-/// Whether the node merges the branches of a UNION, of which several have a sort or an aggregate that can spill.
-fn merges_spilling_branches(node: &Arc<dyn ExecutionPlan>) -> bool {
-    fn can_spill(node: &Arc<dyn ExecutionPlan>) -> bool {
-        node.downcast_ref::<SpillExec>().is_some_and(|it| matches!(it.position, Position::Above(..)))
-            || node.children().into_iter().any(can_spill)
-    }
-    node.is::<CoalescePartitionsExec>()
-        && node.fetch().is_none()
-        && node.children()[0].children().into_iter().filter(|branch| can_spill(branch)).count() > 1
+/// Whether a plan has a sort or an aggregate that can spill.
+pub fn can_spill(node: &Arc<dyn ExecutionPlan>) -> bool {
+    node.downcast_ref::<SpillExec>().is_some_and(|it| matches!(it.position, Position::Above(..)))
+        || node.children().into_iter().any(can_spill)
 }
 
 /// The operators that can release memory on demand.
@@ -148,8 +139,6 @@ enum Position {
     Below(usize),
     /// Prepares the input of a sort that keeps this many rows.
     BelowLimitedSort(usize),
-    /// Reads the partitions in turn, instead of the node below, which would read them at once.
-    AboveUnion,
 }
 
 /// The started inputs of an operator, as an extension of its context.
@@ -169,11 +158,6 @@ impl StartedInputs {
 
 impl SpillExec {
     pub const NAME: &str = "SpillExec";
-
-    /// The node below, if this one reads the branches of its union in turn.
-    pub fn union_in_turn(&self) -> Option<&Arc<dyn ExecutionPlan>> {
-        matches!(self.position, Position::AboveUnion).then_some(&self.child)
-    }
 }
 
 impl DisplayAs for SpillExec {
@@ -236,11 +220,6 @@ impl ExecutionPlan for SpillExec {
             Position::BelowLimitedSort(limit) => {
                 let mut input = LimitedSortInput::new(*limit, query_pool(&context)?);
                 self.child.execute(partition, context)?.map_ok(move |batch| input.prepare(batch)).try_flatten().boxed()
-            }
-            Position::AboveUnion => {
-                let union = self.child.children()[0].clone();
-                let branches = stream::iter(0..union.properties().partitioning.partition_count());
-                branches.map(move |branch| union.execute(branch, context.clone())).try_flatten().boxed()
             }
         };
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))

@@ -1,0 +1,49 @@
+//! The interface of a planner that replaces the engine's own steps from a syntax tree to a logical plan.
+
+use datafusion::logical_expr::planner::ContextProvider;
+use datafusion::logical_expr::{AggregateUDF, LogicalPlan, ScalarUDF};
+use light::expr::Kernel;
+use model::Result;
+use sql_cluster::Schema;
+use sql_cluster::result::ResultColumn;
+use sql_syntax::parameter::Parameters;
+use sqlparser::ast::Query;
+use std::sync::Arc;
+
+/// Builds plans in place of `resolve`, `rewrite`, DataFusion's SQL planner, the passes on types and `lowering`.
+pub trait Planner: Send + Sync {
+    /// Whether it plans the queries of this caller. The answer does not depend on the query.
+    fn serves(&self, schema: &dyn Schema) -> bool;
+
+    /// The functions that its plans call, beside the engine's.
+    fn functions(&self) -> (Vec<Arc<ScalarUDF>>, Vec<Arc<AggregateUDF>>);
+
+    /// Returns the plan of a query, and the names of its columns. `names` has the tables and the engine's functions.
+    ///
+    /// Errors: name and type errors.
+    fn plan(
+        &self,
+        names: &dyn ContextProvider,
+        schema: &dyn Schema,
+        query: &Query,
+    ) -> Result<(LogicalPlan, Vec<String>)>;
+
+    /// See `Engine::lower_query`.
+    fn lower_query(
+        &self,
+        schema: &dyn Schema,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::planner::Query, Vec<ResultColumn>)>;
+
+    /// See `Engine::lower_projection`.
+    fn lower_projection(
+        &self,
+        schema: &dyn Schema,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::Projection, Vec<ResultColumn>)>;
+
+    /// Builds a kernel of the light executor from its definition. None if the definition is not one of this planner's.
+    fn load_kernel(&self, definition: &[u8]) -> Option<Result<Arc<dyn Kernel>>>;
+}

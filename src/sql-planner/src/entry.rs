@@ -1,0 +1,100 @@
+//! Implements the engine's `Planner`: binds a query, and turns it into a plan for one of the executors.
+
+use crate::catalog::SchemaCatalog;
+use crate::lowering::{Lowering, kernel, literal_types};
+use crate::results;
+use binder::Binder;
+use binder::relation::BoundQuery;
+use datafusion::logical_expr::planner::ContextProvider;
+use datafusion::logical_expr::{AggregateUDF, LogicalPlan, ScalarUDF};
+use light::planner::unsupported;
+use model::{Error, Result};
+use postgres::values::Style;
+use sql_cluster::Schema;
+use sql_cluster::result::ResultColumn;
+use sql_engine::planning::Planner;
+use sql_syntax::parameter::Parameters;
+use sqlparser::ast::Query;
+use std::sync::Arc;
+
+pub struct BinderPlanner {
+    /// The settings of the caller, without the time. None for a caller whose queries the engine plans by itself.
+    pub style: fn(&dyn Schema) -> Option<Style>,
+    /// Changes the outputs of each query.
+    pub outputs: fn(&mut BoundQuery),
+}
+
+impl BinderPlanner {
+    /// Plans all queries of PostgreSQL's clients.
+    pub const FOR_THE_PORT: Self = Self {
+        style: |schema| schema.client_session().map(|client| client.variables().current().style()),
+        outputs: results::convert_to_column_types,
+    };
+
+    fn style_of(&self, schema: &dyn Schema) -> Result<Style> {
+        (self.style)(schema).ok_or_else(|| Error::internal("a planner got a query that it does not serve"))
+    }
+
+    fn lower<T>(
+        &self,
+        schema: &dyn Schema,
+        query: &Query,
+        parameters: &Parameters,
+        finish: impl FnOnce(Lowering<'_>) -> Result<T>,
+    ) -> Result<(T, Vec<ResultColumn>)> {
+        let (catalog, style) = (SchemaCatalog(schema), self.style_of(schema)?);
+        // The key of a cached plan has all other settings.
+        if style.extra_float_digits < 1 {
+            return Err(unsupported("its session rounds floats"));
+        }
+        let binder = Binder::new(&catalog, &style, literal_types(parameters)).with_parameters_as_literals();
+        let mut bound = binder.bind_query(query)?;
+        (self.outputs)(&mut bound);
+        Ok((finish(Lowering::new(&bound, parameters, &style, schema))?, results::columns(&bound)))
+    }
+}
+
+impl Planner for BinderPlanner {
+    fn serves(&self, schema: &dyn Schema) -> bool {
+        (self.style)(schema).is_some()
+    }
+
+    fn functions(&self) -> (Vec<Arc<ScalarUDF>>, Vec<Arc<AggregateUDF>>) {
+        crate::kernels::functions()
+    }
+
+    fn plan(
+        &self,
+        names: &dyn ContextProvider,
+        schema: &dyn Schema,
+        query: &Query,
+    ) -> Result<(LogicalPlan, Vec<String>)> {
+        let style = Style { now_us: Some(schema.now_us()), ..self.style_of(schema)? };
+        let mut bound = Binder::new(&SchemaCatalog(schema), &style, Vec::new()).bind_query(query)?;
+        (self.outputs)(&mut bound);
+        let plan = crate::plan(&bound, &[], &style, names)?;
+        Ok((plan, bound.query.outputs.into_iter().map(|output| output.name).collect()))
+    }
+
+    fn lower_query(
+        &self,
+        schema: &dyn Schema,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::planner::Query, Vec<ResultColumn>)> {
+        self.lower(schema, query, parameters, |lowering| lowering.into_query())
+    }
+
+    fn lower_projection(
+        &self,
+        schema: &dyn Schema,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::Projection, Vec<ResultColumn>)> {
+        self.lower(schema, query, parameters, |lowering| lowering.into_projection())
+    }
+
+    fn load_kernel(&self, definition: &[u8]) -> Option<Result<Arc<dyn light::expr::Kernel>>> {
+        kernel::load(definition)
+    }
+}

@@ -1,5 +1,7 @@
 """Dates and times are read as PostgreSQL reads them, wherever a client writes one."""
 
+import re
+
 import pytest
 
 from pg.comparison import assert_same, outcome, sessions
@@ -100,6 +102,9 @@ def test_now_is_the_start_of_each_transaction(conn):
 def test_a_view_has_no_date_that_depends_on_its_reader(conn):
     conn.execute("CREATE TABLE stay (day DATE)")
     for value in "DATE '3/4/2021'", "'now'::timestamptz", "day < 'today'", "(SELECT coalesce(day, '3/4/21'))":
-        assert outcome(conn, f"CREATE VIEW recent AS SELECT {value} AS v FROM stay") == "22007", value
+        conn.execute(f"CREATE VIEW recent AS SELECT {value} AS v FROM stay")
+        (text,) = conn.execute("SELECT pg_get_viewdef('recent'::regclass)").fetchone()
+        assert re.search(r"'\d{4}-\d\d-\d\d", text), text
+        conn.execute("DROP VIEW recent")
     conn.execute("CREATE VIEW recent (a, b, c) AS SELECT 'now', DATE 'March 4, 2021', 'now'::text::date = current_date")
     assert outcome(conn, "SELECT * FROM recent") == [[b"now", b"2021-03-04", b"t"]]

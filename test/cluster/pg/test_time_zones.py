@@ -143,6 +143,61 @@ def test_other_protocols_stay_in_utc(pg_cluster, both):
         assert pg_cluster[0].sql(query) == [["2024-12-31"]]
 
 
+# The last ones are not instants, or become instants only when the query runs.
+LITERALS = """
+    at >= '2024-03-31 02:00'
+    at BETWEEN '2024-03-31' AND '2024-10-27 02:00'
+    at IN ('2024-03-30 12:00', '2024-04-06 17:10')
+    at = ANY ('{2024-03-30 12:00,NULL}')
+    at - '2024-01-01'
+    coalesce(nullif(at, '2024-03-30 12:00'), '2020-01-01')
+    '2024-07-01'::timestamptz
+    TIMESTAMPTZ 'July 1, 2024 10:00'
+    '2024-07-01' AT TIME ZONE 'UTC'
+    (SELECT max(x) FROM (SELECT at AS x UNION SELECT '2024-07-01') s)
+    (SELECT count(*) FROM days_of_events e WHERE e.at < '2024-03-31 02:00')
+    since('2024-07-01')
+    age(day, '2024-01-01')
+    day < '1/4/2024'
+    age(local, '2024-01-01')
+    local BETWEEN '2024-03-31 01:00' AND at
+    concat('2024-01-01', id) || '1/4/2024'
+    '2024-07-01'::text::timestamptz
+    at >= DATE '2024-03-31'
+"""
+
+
+def test_literals_are_read_when_a_view_or_a_standard_body_is_created(both):
+    both.run(
+        "SET DateStyle = 'ISO, DMY'",
+        "CREATE VIEW days_of_events AS SELECT at FROM events",
+        "CREATE FUNCTION since(t TIMESTAMPTZ) RETURNS TIMESTAMPTZ LANGUAGE sql AS 'SELECT t'",
+        """CREATE PROCEDURE stamp(t TIMESTAMPTZ) BEGIN ATOMIC
+            INSERT INTO written VALUES (1, '2024-07-01', '2024-07-01', '1/4/2024', '2024-07-01');
+            INSERT INTO written (id, at) SELECT 2, '2024-07-01' WHERE t < '2024-07-01';
+            UPDATE written SET at = '2024-07-02' WHERE at = '2024-07-01' AND id = 2;
+        END""",
+    )
+    queries = ["CALL stamp('2024-06-30 21:00Z')", "SELECT * FROM written ORDER BY id"]
+    for number, value in enumerate(lines(LITERALS)):
+        both.run(
+            f"CREATE VIEW fixed_{number} AS SELECT id, {value} AS v FROM events",
+            f"""CREATE FUNCTION fixed_{number}(n INT) RETURNS TEXT
+                RETURN (SELECT ({value})::text FROM events WHERE id = n)""",
+        )
+        queries.append(f"SELECT v, fixed_{number}(id) FROM fixed_{number} ORDER BY id")
+    both.run("SET TIME ZONE 'America/Chicago'", "SET DateStyle = 'ISO, MDY'")
+    both.compare(queries)
+
+
+def test_now_in_a_view_or_a_standard_body_is_the_time_of_its_creation(both):
+    with both.ours.transaction():
+        both.ours.execute("CREATE VIEW created AS SELECT 'now'::timestamptz AS at, DATE 'today' AS day")
+        both.ours.execute("CREATE FUNCTION is_creation(t TIMESTAMPTZ) RETURNS BOOL RETURN t = 'now'")
+        then = both.ours.execute("SELECT now(), current_date, true").fetchone()
+    assert both.ours.execute("SELECT at, day, is_creation(at) FROM created").fetchone() == then
+
+
 def test_views_and_routines_obey_the_zone_of_their_caller(both):
     both.run(
         "CREATE VIEW days AS SELECT id, at::date AS day FROM events",

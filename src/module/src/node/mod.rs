@@ -12,6 +12,7 @@ pub mod progress;
 pub mod propose;
 pub mod raft;
 pub mod schema_change;
+pub mod standard_bodies;
 pub mod stopping_peers;
 pub mod table_exists;
 pub mod turn;

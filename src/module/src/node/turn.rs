@@ -1,5 +1,6 @@
 //! Tells when a schema change need no longer wait for the pending ones, and whether these have outdated it.
 
+use super::standard_bodies::has_same_bodies;
 use catalog::State;
 use catalog::transactions::{DraftChange, QueuedChange, StepRequest};
 use model::{Alteration, Code, Column, DatabaseId, Error, Result, SchemaChange, TableId};
@@ -50,10 +51,13 @@ pub(super) fn relations_compiled_into(change: &SchemaChange) -> impl Iterator<It
     })
 }
 
-/// Checks that the columns are still there for which a change was compiled.
+/// Checks that the columns and the bodies are still there for which a change was compiled.
 ///
 /// Errors: `SchemaChanged`, on which its statement is compiled again.
 pub fn check_columns(change: &SchemaChange, compiled_for: &State, now: &State) -> Result<()> {
+    if !has_same_bodies(change, compiled_for, now) {
+        return Err(Error::new(Code::SchemaChanged, "a routine was changed while a rename waited"));
+    }
     let tables = &now.schema_in(compiled_for.database()).tables;
     let is_kept = |(old, new): (&Column, &Column)| old.hidden || (&old.name, old.ty) == (&new.name, new.ty);
     for name in relations_compiled_into(change) {

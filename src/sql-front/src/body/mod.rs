@@ -17,6 +17,7 @@ pub mod raise;
 
 use crate::statement::{DeclaredType, Statement};
 use model::rules::SqlRules;
+use model::{Code, Error, Result};
 use names::{Names, Scope};
 use raise::{Condition, Raise};
 use sqlparser::ast::{DataType, Expr};
@@ -52,6 +53,28 @@ pub struct Body {
     pub may_write: bool,
     /// None if its names do not depend on the search path.
     pub written: Option<WrittenBody>,
+}
+
+impl Body {
+    /// The statements of a LANGUAGE sql body, apart from those that are parsed only when they run.
+    pub fn statements(&self) -> impl Iterator<Item = &Fragment<Statement>> {
+        self.block.steps.iter().filter_map(|step| match &step.action {
+            Action::Run { source: Source::Sql(sql), .. } => Some(sql),
+            _ => None,
+        })
+    }
+
+    /// Like `statements`, for a caller that must see every name in the body.
+    ///
+    /// Errors: `Unsupported` if it has anything but queries, changes of rows and calls.
+    pub fn statements_on_rows(&self) -> Result<Vec<&Fragment<Statement>>> {
+        let is_on_rows = |tree: &Statement| !matches!(tree, Statement::Schema(_) | Statement::Explain { .. });
+        let statements: Vec<_> = self.statements().filter(|sql| is_on_rows(&sql.tree)).collect();
+        if statements.len() < self.block.steps.len() {
+            return Err(Error::new(Code::Unsupported, "it has other statements than queries, writes and calls"));
+        }
+        Ok(statements)
+    }
 }
 
 /// The context in which the tokens of a `Fragment` can be parsed again.

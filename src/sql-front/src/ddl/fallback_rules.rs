@@ -2,12 +2,10 @@
 //! `Rules::fallbacks`.
 
 use crate::ddl::json_formats::programs_of;
-use model::{Code, Error, SchemaChange, sqlstate};
-use postgres::session::{Notice, Severity};
+use model::SchemaChange;
 use sql_cluster::rules::Rules;
 use sql_cluster::{Cluster, Schema, expression};
 
-/// Sends the warnings to a PostgreSQL client, or else to the log.
 pub(super) fn warn(change: &SchemaChange, schema: &dyn Schema, cluster: &dyn Cluster) {
     let own = Rules::of_definition(schema).recorded;
     for program in change.parts().iter().flat_map(programs_of) {
@@ -18,9 +16,6 @@ pub(super) fn warn(change: &SchemaChange, schema: &dyn Schema, cluster: &dyn Clu
             "\"{}\" computes by the rules of {rules}, since a query rejects it: {}",
             program.text, refusal.message
         );
-        match cluster.client_session() {
-            Some(client) => client.notify(Notice { severity: Severity::Warning, sqlstate: sqlstate::WARNING, message }),
-            None => cluster.log_notice(Severity::Warning, &Error::new(Code::Unsupported, message)),
-        }
+        super::warnings::warn(message, cluster);
     }
 }

@@ -1,6 +1,7 @@
 //! Turns parsed DDL into changes of the catalog, by resolving its names in one version of the schema.
 
 pub(super) mod aggregates;
+mod body_readers;
 mod case_formats;
 mod comments;
 mod constraint_names;
@@ -18,6 +19,7 @@ mod if_exists;
 mod indexes;
 mod json_formats;
 mod labels;
+pub(super) mod literals;
 mod namespaces;
 mod new_column;
 mod older_formats;
@@ -32,3 +34,4 @@ mod time_zones;
 pub(super) mod triggers;
 mod user_types;
 pub(crate) mod view_readers;
+pub(super) mod warnings;

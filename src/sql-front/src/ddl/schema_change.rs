@@ -71,6 +71,7 @@ pub(crate) async fn run(
         Some(engine) => view_readers::with_readers(change.clone(), cascade, &schema, &**engine)?,
         None => change.clone(),
     };
+    let (whole, warnings) = super::body_readers::with_bodies(whole, &*schema)?;
     match cluster.change_schema(whole.clone(), deadline).await {
         Err(error)
             if error.code == Code::InUse && engine.is_some() && view_readers::is_outdated(&whole, &**cluster) =>
@@ -78,7 +79,11 @@ pub(crate) async fn run(
             Err(Error::new(Code::SchemaChanged, error.message))
         }
         Err(error) if if_exists::is_skipped_after_refusal(action, &change, error.code, &*schema) => Ok(None),
-        result => result.map(|()| Some(change)),
+        Err(error) => Err(error),
+        Ok(()) => {
+            warnings.into_iter().for_each(|message| super::warnings::warn(message, &**cluster));
+            Ok(Some(change))
+        }
     }
 }
 

@@ -180,6 +180,9 @@ fn signature(name: &str, arguments: &[Type]) -> (&'static [Type], Type) {
         ("overlaps", _) if arguments.contains(&Type::TIMESTAMP) && !arguments.contains(&TIMESTAMPTZ) => {
             (&[Type::TIMESTAMP], BOOL)
         }
+        ("age", _) if arguments.contains(&Type::TIMESTAMP) && !arguments.contains(&TIMESTAMPTZ) => {
+            (&[Type::TIMESTAMP], INTERVAL)
+        }
         ("overlaps", _) => (&[TIMESTAMPTZ], BOOL),
         ("overlay", [Type::BIT | Type::VARBIT, ..]) => (&[ANY, Type::BIT, INT4], Type::BIT),
         ("date_trunc", [_, Type::TIMESTAMP | TIMESTAMPTZ | INTERVAL, ..]) => (&[TEXT, SAME, TEXT], SAME),

@@ -119,9 +119,18 @@ pub(super) fn placeholder_types(
     query: Query,
     count: usize,
 ) -> Result<Vec<Option<Type>>> {
-    let declared = vec![rules::UNTYPED; count];
-    let parts = StatementQueries::of(&Statement::Query(Box::new(query)), engine, schema, "", &declared)?;
-    let mut inference = Inference::new(engine, schema, Parameters::of_types(&declared));
+    parameter_types(engine, schema, &Statement::Query(Box::new(query)), &vec![rules::UNTYPED; count])
+}
+
+/// Like `placeholder_types`, for any statement. The placeholders to infer are `Type::UNKNOWN` in `declared`.
+pub(super) fn parameter_types(
+    engine: &dyn QueryEngine,
+    schema: &Arc<dyn Schema>,
+    statement: &Statement,
+    declared: &[Type],
+) -> Result<Vec<Option<Type>>> {
+    let parts = StatementQueries::of(statement, engine, schema, "", declared)?;
+    let mut inference = Inference::new(engine, schema, Parameters::of_types(declared));
     parts.infer(&mut inference)?;
     Ok(inference.parameters.types().iter().map(|ty| is_known(*ty).then_some(*ty)).collect())
 }

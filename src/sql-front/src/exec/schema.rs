@@ -2,8 +2,10 @@
 
 use crate::ddl::constraints::drop_references;
 use crate::ddl::draft::DdlRecorder;
+use crate::ddl::literals::Literals;
 use crate::ddl::routines::complete_definition;
 use crate::ddl::schema_change::{self, Context};
+use crate::ddl::warnings::warn;
 use crate::ddl::{format_10, view_readers};
 use crate::exec::numbered_columns::adds_numbered_column;
 use crate::exec::triggers::{check_truncation_fires_none, is_truncation_with_triggers};
@@ -196,7 +198,13 @@ impl Execution<'_> {
             SchemaAction::CreateRoutine { routine, replace, deferred } => {
                 let schema = self.cluster.schema();
                 let names = NameResolver { schema: &*schema, text: self.text };
-                let routine = self.validate_routine(complete_definition(routine, deferred, *replace, names)?).await?;
+                let mut routine = complete_definition(routine, deferred, *replace, names)?;
+                let mut literals = Literals::new(&*self.executor.engine, &schema);
+                if deferred.binds_names {
+                    routine.body = literals.fix_in_body(&routine)?;
+                }
+                let routine = self.validate_routine(routine).await?;
+                literals.warnings.into_iter().for_each(|message| warn(message, &**self.cluster));
                 let complete = SchemaAction::CreateRoutine { routine, replace: *replace, deferred: Default::default() };
                 self.apply_schema_action(&complete, None, deadline).await
             }
@@ -229,6 +237,8 @@ impl Execution<'_> {
         // Authorize before planning, because planning may run subqueries.
         self.cluster.authorize(&rights::required_rights(&Statement::Query(query.clone()), &*schema)?)?;
         let mut resolved = query.clone();
+        let mut literals = Literals::new(&*self.executor.engine, &schema);
+        literals.fix_in_view(&mut resolved)?;
         function_tables::name_columns_for_view(&mut resolved, &*schema)?;
         let found = self.executor.engine.resolve(&*schema, &mut resolved)?;
         let view = views::define_view(name, columns, &resolved, found, &*schema)?;
@@ -241,6 +251,7 @@ impl Execution<'_> {
         if *replace {
             self.check_types_unchanged(&view, &columns).await?;
         }
+        literals.warnings.into_iter().for_each(|message| warn(message, &**self.cluster));
         Ok(Some(view))
     }
 

@@ -9,15 +9,18 @@
 //! | `arrays` | reads elements and lengths without a copy of the array |
 //! | `queries` | walks statements and queries, and tracks the columns that each part sees |
 //! | `records` | rewrites the operations on whole records, for which the engine has no type |
+//! | `sightings` | reports the columns that are visible where a name is written |
 
 mod arrays;
 mod binder;
 mod queries;
 mod records;
+mod sightings;
 
 pub(crate) use arrays::Measure;
 pub(crate) use binder::{Binder, Environment, Input, Reads, RecordView, TransitionTables};
 pub(crate) use records::{Computation, Expected};
+pub(crate) use sightings::{Sighting, sightings};
 
 use crate::body::raise::{Raise, RaiseOption};
 use crate::body::{Action, Body, Destination, Expression, Fragment, Source, Step, Target, VariableType, basic};
@@ -44,9 +47,15 @@ pub(crate) fn single_query(routine: &Routine, schema: &dyn Schema) -> Result<Opt
     if matches!(destination, Destination::Into { .. }) {
         return Ok(None);
     }
+    Ok(if let Statement::Query(query) = bound_statement(&body, sql, schema)? { Some(query) } else { None })
+}
+
+/// A statement of a body that does not run, with `$1`, `$2`, ... for its scalar variables.
+///
+/// Errors: those of `Binder::statement`.
+pub(crate) fn bound_statement(body: &Body, sql: &Fragment<Statement>, schema: &dyn Schema) -> Result<Statement> {
     let mut statement = Statement::clone(&sql.tree);
-    Binder::by_position(&body, schema, sql.scope).statement(&mut statement)?;
-    Ok(if let Statement::Query(query) = statement { Some(query) } else { None })
+    Binder::by_position(body, schema, sql.scope).statement(&mut statement).map(|()| statement)
 }
 
 /// Binds all variables of a procedure's body in advance. Returns None unless it is a basic body.

@@ -6,6 +6,7 @@ use crate::bridge;
 use crate::host::Deadline;
 use crate::host::audit;
 use crate::node::cancellable_change::CancellableChange;
+use crate::node::standard_bodies::rival_drafts;
 use crate::node::{self, propose, schema_change};
 use crate::query::databases::Requester;
 use crate::query::placement;
@@ -92,6 +93,10 @@ impl ClusterAdapter {
             && schema.supports_table_locks()
             && !self.call.migration.has_changed_catalog.load(Ordering::Relaxed);
         let first = is_first.then(|| Arc::clone(self.call.first_change.get_or_init(Arc::default)));
+        if !rival_drafts(&change, &schema.state).is_empty() {
+            let (change, state) = (change.clone(), Arc::clone(&schema.state));
+            self.on_own_fiber(move |it| it.await_rival_drafts(&change, &state, Deadline::at(deadline))).await?;
+        }
         loop {
             let mut locks = self.lock_for_change(&change, deadline).await?;
             locks

@@ -4,6 +4,7 @@ use super::StatementScope;
 use super::table_locks::{Waiting, owner_of};
 use crate::access;
 use crate::host::{Deadline, failpoint};
+use crate::node::standard_bodies::{has_same_bodies, rival_drafts};
 use crate::node::turn::Turn;
 use crate::node::{self, schema_change};
 use catalog::State;
@@ -25,10 +26,11 @@ pub(super) fn has_same_tables(change: &SchemaChange, a: &State, b: &State) -> bo
     let versions = |it: &State, name: &str| {
         (it.schema.tables.get(name).map(|it| it.version), it.schema.views.get(name).map(|it| it.version))
     };
-    change.parts().iter().all(|part| {
+    let is_same = |part: &SchemaChange| {
         let read = if let SchemaChange::CreateView { view, .. } = part { &view.uses[..] } else { &[] };
         read.iter().map(String::as_str).chain([part.object_name()]).all(|name| versions(a, name) == versions(b, name))
-    })
+    };
+    change.parts().iter().all(is_same) && has_same_bodies(change, a, b)
 }
 
 fn check_replay_cost(view: &State, id: TransactionId) -> Result<()> {
@@ -98,6 +100,9 @@ impl StatementScope {
             if matches!(&request.change, DraftChange::Schema(change) if !has_same_tables(change, view, &now)) {
                 return Err(outdated_error());
             }
+            if let DraftChange::Schema(change) = &request.change {
+                self.await_rival_drafts(change, &state, deadline)?;
+            }
             // IF EXISTS and IF NOT EXISTS were evaluated before the wait.
             let is_outdated = now.schema.version != view.schema.version;
             let planned =
@@ -138,6 +143,18 @@ impl StatementScope {
                 return Ok(());
             }
         }
+    }
+
+    /// Waits for one of the `rival_drafts` of a change, if it has any.
+    ///
+    /// Errors: those of a wait for a lock; `SchemaChanged` after the wait.
+    pub fn await_rival_drafts(&self, change: &SchemaChange, state: &State, deadline: Deadline) -> Result<()> {
+        let mut rivals = rival_drafts(change, state);
+        rivals.retain(|id| Some(*id) != self.transaction.lock_holder());
+        if rivals.is_empty() {
+            return Ok(());
+        }
+        self.await_transactions(state, &rivals, deadline).and_then(|()| Err(outdated_error()))
     }
 
     /// Waits for the transactions whose locks or drafts have made the catalog refuse a change outside any draft.

@@ -5,6 +5,7 @@
 
 use super::arrays::Measure;
 use super::queries::Relation;
+use super::sightings::Watch;
 use crate::body::datum::{Datum, Record, RowType};
 use crate::body::names::{Scope, TRIGGER_ARGUMENTS};
 use crate::body::{Body, VariableConflict};
@@ -110,6 +111,8 @@ pub(crate) struct Binder<'a> {
     detached: Vec<Query>,
     /// Whether the lengths of arrays become inputs.
     pub(super) measures_arrays: bool,
+    /// None unless `sightings` runs the binder.
+    pub(super) watch: Option<Watch>,
 }
 
 impl<'a> Binder<'a> {
@@ -124,6 +127,7 @@ impl<'a> Binder<'a> {
             with_queries: Vec::new(),
             detached: Vec::new(),
             measures_arrays: false,
+            watch: None,
         }
     }
 
@@ -327,6 +331,7 @@ impl RewritingVisitor for Binder<'_> {
         }
         self.lower_record_operation(expr)?;
         self.bind_access(expr)?;
+        self.note_name(expr);
         if !matches!(expr, Expr::Nested(_)) && self.record_named(expr).is_some() {
             let error = Error::new(Code::Unsupported, format!("the whole record {expr} is not supported here"));
             return Err(error.with_hint("name its fields, or convert it with to_jsonb or ::text"));

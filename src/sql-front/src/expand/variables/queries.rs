@@ -19,9 +19,10 @@ use sqlparser::ast::{
 };
 
 /// A table, a subquery or a function in FROM, or a WITH query.
+#[derive(Clone)]
 pub(super) struct Relation {
-    name: String,
-    columns: Vec<String>,
+    pub name: String,
+    pub columns: Vec<String>,
 }
 
 impl Relation {
@@ -72,7 +73,7 @@ fn is_output(key: &Expr, outputs: &[String]) -> bool {
     matches!(key, Expr::Identifier(name) if outputs.contains(&fold_case(name).text))
 }
 
-fn join_condition(operator: &mut JoinOperator) -> Option<&mut Expr> {
+fn join_constraint(operator: &mut JoinOperator) -> Option<&mut JoinConstraint> {
     use JoinOperator as J;
     let (J::Join(constraint)
     | J::Inner(constraint)
@@ -85,7 +86,7 @@ fn join_condition(operator: &mut JoinOperator) -> Option<&mut Expr> {
     else {
         return None;
     };
-    if let JoinConstraint::On(condition) = constraint { Some(condition) } else { None }
+    Some(constraint)
 }
 
 impl Binder<'_> {
@@ -115,7 +116,7 @@ impl Binder<'_> {
 
     /// Binds a statement, and returns the names of its columns. So do the methods for the parts of a query.
     fn statement_outputs(&mut self, statement: &mut Statement) -> Result<Vec<String>> {
-        let outer_count = self.with_queries.len();
+        let (outer_count, outer_levels) = (self.with_queries.len(), self.levels.len());
         self.levels.push(Vec::new());
         let mut outputs = Vec::new();
         match statement {
@@ -126,6 +127,7 @@ impl Binder<'_> {
                 self.with(&mut update.with)?;
                 self.add_changed_table(&update.table, update.alias.as_ref());
                 update.from.iter_mut().try_for_each(|item| self.joined_tables(item))?;
+                self.note_assigned(&update.table, &update.assignments);
                 self.assignments(&mut update.assignments)?;
                 walk::change(&mut update.selection, self)?;
                 outputs = self.returning(&mut update.returning)?;
@@ -153,7 +155,7 @@ impl Binder<'_> {
             }
             _ => {}
         }
-        self.levels.pop();
+        self.levels.truncate(outer_levels);
         self.with_queries.truncate(outer_count);
         Ok(outputs)
     }
@@ -192,6 +194,7 @@ impl Binder<'_> {
             }
         }
         self.add_changed_table(&insert.table, insert.alias.as_ref());
+        self.note_insert(insert)?;
         if let OnConflict::Update { assignments, selection } = &mut insert.on_conflict {
             self.assignments(assignments)?;
             walk::change(selection, self)?;
@@ -219,7 +222,7 @@ impl Binder<'_> {
     }
 
     /// The columns of a table, a view or a system table.
-    fn stored_columns(&self, parts: &[String]) -> Vec<String> {
+    pub(super) fn stored_columns(&self, parts: &[String]) -> Vec<String> {
         let (schema, name) = (self.environment.schema, catalog_name(parts));
         if let Some(table) = schema.table(&name) {
             return table.visible_positions().map(|at| table.columns[at].name.clone()).collect();
@@ -263,6 +266,7 @@ impl Binder<'_> {
         let is_set_operation = matches!(*query.body, SetExpr::SetOperation { .. });
         if let Some(OrderByKind::Expressions(keys)) = query.order_by.as_mut().map(|order| &mut order.kind) {
             for key in keys.iter_mut().map(|key| &mut key.expr) {
+                self.note_sort_key(key, &outputs);
                 // A bare name in ORDER BY is that of an output column, if there is one.
                 if !(is_output(key, &outputs) || is_set_operation && matches!(key, Expr::Identifier(_))) {
                     self.expression(key)?;
@@ -307,6 +311,7 @@ impl Binder<'_> {
         walk::change(&mut select.selection, self)?;
         if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {
             for key in keys {
+                self.note_group_key(key, &outputs);
                 // A bare name in GROUP BY is that of an output column only if no table has it.
                 let is_column = matches!(key, Expr::Identifier(name) if self.is_column(&[fold_case(name).text]));
                 if is_column || !is_output(key, &outputs) {
@@ -315,6 +320,7 @@ impl Binder<'_> {
             }
         }
         if let Some(Distinct::On(keys)) = &mut select.distinct {
+            keys.iter().for_each(|key| self.note_sort_key(key, &outputs));
             keys.iter_mut().filter(|key| !is_output(key, &outputs)).try_for_each(|key| self.expression(key))?;
         }
         walk::change(&mut select.having, self)?;
@@ -376,8 +382,13 @@ impl Binder<'_> {
         self.table(&mut item.relation)?;
         for join in &mut item.joins {
             self.table(&mut join.relation)?;
-            if let Some(condition) = join_condition(&mut join.join_operator) {
-                self.expression(condition)?;
+            match join_constraint(&mut join.join_operator) {
+                Some(JoinConstraint::On(condition)) => self.expression(condition)?,
+                Some(JoinConstraint::Using(columns)) => {
+                    let names = columns.iter().filter_map(|column| column.0.last()?.as_ident());
+                    names.for_each(|name| self.note_join_column(fold_case(name)));
+                }
+                _ => {}
             }
         }
         Ok(())

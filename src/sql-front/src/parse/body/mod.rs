@@ -10,12 +10,14 @@
 //! | `control`, `loops` | blocks, assignments, conditions, RETURN; all loops |
 //! | `cursors`, `errors` | OPEN, FETCH and MOVE; RAISE, handlers and diagnostics |
 //! | `search_path` | parses an expression or a statement again, in the search path with which it runs |
+//! | `edits` | replaces tokens in the text of a body |
 //! | `sql` | expressions, SQL statements, INTO and EXECUTE |
 
 pub(crate) mod bound_names;
 mod control;
 mod cursors;
 mod declarations;
+pub(crate) mod edits;
 mod errors;
 mod loops;
 mod reader;

@@ -87,6 +87,10 @@ impl Lowering<'_> {
                 self.subjects.push(subject);
                 copy
             }
+            // The parameters of a kernel's tree are not those of the statement.
+            (O::ForEach, [_, body]) if body.nodes().any(|it| matches!(it.operation, O::Parameter(_))) => {
+                Err(unsupported("it computes each element of an array from a parameter"))
+            }
             (O::ForEach, [array, body]) => {
                 let array = self.value(array)?;
                 self.kernel([array], |array| Ok(Expr::new(O::ForEach, [array, vec![body.clone()]].concat(), ty)))

@@ -170,6 +170,10 @@ def test_a_form_that_postgresql_rejects_has_the_value_of_a_query(pair, expressio
     assert result(ours, f"t := ({expression})::text") == [[value(ours, f"SELECT ({expression})::text").encode()]]
 
 
+def test_array_dims_is_an_array_as_in_a_query(pair):
+    assert result(pair[0], "numbers := array_dims(tags || tags); t := numbers[1]") == [[b"2"]]
+
+
 @pytest.mark.parametrize("body", ["k := spread(30)", "LOOP k := counted(1); END LOOP", "LOOP n := n * 1.1; END LOOP"])
 def test_expressions_stop_at_the_timeout(pg_instance, pair, body):
     with pg.connect(pg_instance) as db:

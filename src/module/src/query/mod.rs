@@ -107,7 +107,7 @@ impl SqlRuntime {
         let spill_folder = spill::folder(&restart::data_folder()?, node.config.sql_spill_bytes_max);
         Ok(SQL.get_or_init(|| {
             let engine = Engine::new(POOL_BYTES).with_spill_folder(spill_folder);
-            let engine = Arc::new(match crate::host::diagnostics::failpoint::uses_binder() {
+            let engine = Arc::new(match crate::host::failpoint::uses_binder() {
                 true => engine.with_planner(Arc::new(sql_planner::BinderPlanner::FOR_THE_PORT)),
                 false => engine,
             });

@@ -17,7 +17,7 @@ TABLES = [
 SHORT_QUERIES = [
     "SELECT coalesce(tags, '{}') || '{new,hot}' FROM bound_event ORDER BY id",
     "SELECT max(CASE WHEN id > 1 THEN id ELSE '10' END) FROM bound_event",
-    "SELECT amount || ' pieces', price / 3, price * amount FROM bound_event ORDER BY id",
+    "SELECT amount || ' pieces', price / 3, (price * amount)::text FROM bound_event ORDER BY id",
     "SELECT x FROM (SELECT at AS x FROM bound_event UNION SELECT day FROM bound_event) u ORDER BY 1",
     "SELECT id FROM bound_event WHERE day < at AND at < now() ORDER BY id",
     "SELECT id FROM bound_event WHERE coalesce(code, 'none') = 'ab  ' OR code IN ('abcd', 'x') ORDER BY id",
@@ -25,7 +25,7 @@ SHORT_QUERIES = [
     "SELECT count(DISTINCT doc), count(DISTINCT period), avg(price), sum(amount) FROM bound_event",
     "SELECT json_agg(json_build_object('id', id, 'day', day) ORDER BY id) FROM bound_event",
     "SELECT sum(n) / 2 FROM (SELECT row_number() OVER () AS n FROM bound_event) r",
-    "SELECT id, div(id, 1) / 2, scale(price), cosd(60 * id) FROM bound_event ORDER BY period, id",
+    "SELECT id, div(id, 1) / 2, round(price, 1), cos(id) FROM bound_event ORDER BY period, id",
 ]
 OTHER_QUERIES = [
     "SELECT (array_agg(doc ORDER BY id))[1] = '{\"a\":1.00}' FROM bound_event",

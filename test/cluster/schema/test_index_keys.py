@@ -33,7 +33,7 @@ def create_routes(run):
         run(statement)
 
 
-@pytest.mark.parametrize("executor", ["light", "datafusion"])
+@pytest.mark.parametrize("executor", ["auto", "datafusion"])
 def test_equalities_use_the_indexes(db, executor):
     create_routes(db.sql)
     for condition, params, index, ids in [

@@ -2,7 +2,7 @@
 //!
 //! | type            | general form                       | other forms                                        |
 //! |-----------------|------------------------------------|----------------------------------------------------|
-//! | `numeric`       | `PACKED`: MessagePack, for any size | a decimal, if all values are finite and of one scale |
+//! | `numeric`       | `PACKED`: bytes, for any size      | a decimal, if all values are finite and of one scale |
 //! | arrays, records | `PACKED`, for any dimensions       | a list, as scans and aggregates make it            |
 //! | all others      | that of a table's column           |                                                    |
 
@@ -29,6 +29,8 @@ pub const PACKED: DataType = DataType::BinaryView;
 pub const ENCODED: DataType = DataType::Binary;
 pub const NARROW_DIGITS_MAX: u8 = 38;
 const WIDE_DIGITS_MAX: u8 = 76;
+/// Begins a decimal in the form `PACKED`. No MessagePack begins so.
+const DECIMAL_TAG: u8 = 0xc1;
 
 pub fn general_form(ty: &Type) -> DataType {
     match ty {
@@ -126,9 +128,7 @@ pub fn read(array: &dyn Array, ty: &Type) -> Result<Vec<Value>> {
         DataType::Utf8 => each(array.as_string::<i32>(), |text| read_text(text, ty)),
         DataType::Utf8View => each(array.as_string_view(), |text| read_text(text, ty)),
         DataType::BinaryView if ty.base() == Base::BYTEA => each(array.as_binary_view(), |it| Ok(it.into_value())),
-        DataType::BinaryView => {
-            each(array.as_binary_view(), |it| scalar::encoding::read_value(&mut Reader::new(it), ty))
-        }
+        DataType::BinaryView => each(array.as_binary_view(), |it| unpack(it, ty)),
         DataType::List(_) => {
             let element = ty.element().ok_or_else(mismatch)?;
             each(array.as_list::<i32>().iter(), |items| read(&items, element).map(Value::Array))
@@ -239,6 +239,26 @@ fn write_texts(values: &[Value]) -> Result<ArrayRef> {
     Ok(Arc::new(builder.finish()))
 }
 
+/// MessagePack has a decimal's digits one by one, and converting them takes longer than most arithmetic.
+fn pack(value: &Value, out: &mut Vec<u8>) {
+    let Value::Decimal(Decimal { unscaled, scale }) = *value else { return value.write_stored(out) };
+    out.extend([DECIMAL_TAG, scale]);
+    match i64::try_from(unscaled) {
+        // Arrow keeps up to 12 bytes in the view itself.
+        Ok(short) => out.extend_from_slice(&short.to_le_bytes()),
+        Err(_) => out.extend_from_slice(&unscaled.to_le_bytes()),
+    }
+}
+
+fn unpack(bytes: &[u8], ty: &Type) -> Result<Value> {
+    let [DECIMAL_TAG, scale @ ..=NARROW_DIGITS_MAX, digits @ ..] = bytes else {
+        return scalar::encoding::read_value(&mut Reader::new(bytes), ty);
+    };
+    let short = digits.try_into().map(|short| i64::from_le_bytes(short).into());
+    let unscaled = short.or_else(|_| digits.try_into().map(i128::from_le_bytes)).map_err(|_| mismatch())?;
+    Ok(Value::Decimal(Decimal::new(unscaled, *scale)))
+}
+
 fn write_binary(values: &[Value], is_packed: bool) -> ArrayRef {
     let (mut builder, mut packed) = (BinaryViewBuilder::with_capacity(values.len()), Vec::new());
     for value in values {
@@ -247,7 +267,7 @@ fn write_binary(values: &[Value], is_packed: bool) -> ArrayRef {
             Value::Bytes(bytes) if !is_packed => builder.append_value(bytes),
             _ => {
                 packed.clear();
-                value.write_stored(&mut packed);
+                pack(value, &mut packed);
                 builder.append_value(&packed);
             }
         }

@@ -19,7 +19,6 @@ mod if_exists;
 mod indexes;
 mod json_formats;
 mod labels;
-pub(super) mod literals;
 mod namespaces;
 mod new_column;
 mod older_formats;

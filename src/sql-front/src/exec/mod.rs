@@ -8,6 +8,7 @@ mod calls;
 mod compound;
 mod database;
 pub(crate) mod explain;
+mod literals;
 mod locking;
 mod locking_subqueries;
 mod no_effect;

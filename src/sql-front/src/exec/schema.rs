@@ -2,11 +2,11 @@
 
 use crate::ddl::constraints::drop_references;
 use crate::ddl::draft::DdlRecorder;
-use crate::ddl::literals::Literals;
 use crate::ddl::routines::complete_definition;
 use crate::ddl::schema_change::{self, Context};
 use crate::ddl::warnings::warn;
 use crate::ddl::{format_10, view_readers};
+use crate::exec::literals::Literals;
 use crate::exec::numbered_columns::adds_numbered_column;
 use crate::exec::triggers::{check_truncation_fires_none, is_truncation_with_triggers};
 use crate::exec::{Execution, StatementContext, may_be_stale_catalog};

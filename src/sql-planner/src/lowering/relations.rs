@@ -179,7 +179,8 @@ impl Lowering<'_> {
             Source::Table(table) => self.scan(table, ids),
             Source::Derived(query) => self.named(query, ids),
             Source::With(position) => self.with_query(*position, ids),
-            Source::Values(rows) => self.append(rows.iter().map(|row| (&Relation::OneRow, row.iter().collect())), ids),
+            Source::Values(rows) => self
+                .append(rows.iter().map(|row| Branch { input: &Relation::OneRow, values: row.iter().collect() }), ids),
             Source::SetOperation { operator: SetOperator::Union, is_all, operands } => {
                 let first_slot = self.slot_count;
                 let rows = Rows { relation: self.append(operands.iter().map(branch_of), ids)?, first_slot };
@@ -216,9 +217,9 @@ impl Lowering<'_> {
     }
 
     /// Lowers rows that must fill these slots. Also returns their values.
-    fn branch(&mut self, (input, values): Branch<'_>, slots: &[Slot]) -> Result<(LightRelation, Vec<Lowered>)> {
-        let rows = self.relation(input)?;
-        let values = values.into_iter().map(|value| self.value(value)).collect::<Result<Vec<_>>>()?;
+    fn branch(&mut self, branch: Branch<'_>, slots: &[Slot]) -> Result<(LightRelation, Vec<Lowered>)> {
+        let rows = self.relation(branch.input)?;
+        let values = branch.values.into_iter().map(|value| self.value(value)).collect::<Result<Vec<_>>>()?;
         let computed = slots.iter().zip(&values).map(|(slot, value)| Ok((*slot, self.checked(value.expr.clone())?)));
         let computed = computed.collect::<Result<_>>()?;
         Ok((self.with_subqueries(rows.relation).compute(computed), values))
@@ -268,10 +269,13 @@ impl Lowering<'_> {
 }
 
 /// A branch of a union or a row of VALUES: a relation, and the values that it gives.
-type Branch<'t> = (&'t Relation, Vec<&'t Expr>);
+struct Branch<'t> {
+    input: &'t Relation,
+    values: Vec<&'t Expr>,
+}
 
 fn branch_of(query: &Query) -> Branch<'_> {
-    (&query.relation, query.outputs.iter().map(|output| &output.value).collect())
+    Branch { input: &query.relation, values: query.outputs.iter().map(|output| &output.value).collect() }
 }
 
 fn unsupported_recursion() -> model::Error {

@@ -116,7 +116,8 @@ fn remaining_routines(change: &SchemaChange, schema: &dyn Schema) -> Vec<Arc<Rou
 }
 
 /// Decides by the tokens alone, so that a body is parsed only if it has the name.
-fn may_affect((relation, effect): &Event<'_>, routine: &Routine, text: &BodyText<'_>, schema: &dyn Schema) -> bool {
+fn may_affect(event: &Event<'_>, routine: &Routine, text: &BodyText<'_>, schema: &dyn Schema) -> bool {
+    let (relation, effect) = event;
     // In a permanent routine, `pg_temp` is the schema of each caller.
     if temporary::schema_of(relation).is_some_and(|own| Some(own) != temporary::schema_of(&routine.name)) {
         return false;

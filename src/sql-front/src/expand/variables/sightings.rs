@@ -45,7 +45,8 @@ impl Sighting {
     }
 
     /// The names of a relation and of its column. The first is empty if the relation has none.
-    pub fn names(&self, (level, relation, column): Place) -> Option<(&str, &str)> {
+    pub fn names(&self, place: Place) -> Option<(&str, &str)> {
+        let (level, relation, column) = place;
         let relation = self.levels.get(level)?.get(relation)?;
         Some((&relation.name, relation.columns.get(column)?))
     }

@@ -1,7 +1,7 @@
 //! Fixes the dates and times in a new view or standard body that another session would read differently.
 //!
 //! Those are a TIMESTAMPTZ without an offset, a date in the order of `DateStyle`, and words such as `today`. Each is
-//! rewritten in ISO 8601. As for [labels](super::labels), a string gets the type that a parameter in its place would.
+//! rewritten in ISO 8601. As for the labels of enums, a string gets the type that a parameter in its place would.
 
 use crate::body::VariableType;
 use crate::describe::parameter_types;

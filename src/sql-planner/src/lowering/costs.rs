@@ -26,9 +26,8 @@ const LINEAR: &str = "
 
     bit_count convert_from convert_to decode encode get_bit get_byte md5 set_bit set_byte sha224 sha256 sha384 sha512
 
-    age current_date date date_bin date_part date_trunc extract isfinite justify_days justify_hours justify_interval
-    localtime localtimestamp make_date make_interval make_time make_timestamp make_timestamptz overlaps timezone to_char
-    to_date to_number to_timestamp
+    age date date_bin date_part date_trunc extract isfinite justify_days justify_hours justify_interval make_date
+    make_interval make_time make_timestamp make_timestamptz overlaps timezone to_char to_date to_number to_timestamp
 
     json_agg json_array_length json_build_array json_build_object json_extract_path json_extract_path_text json_typeof
     jsonb_agg jsonb_array_length jsonb_build_array jsonb_build_object jsonb_extract_path jsonb_extract_path_text

@@ -232,6 +232,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn has_postgres_types(&self) -> bool {
         self.client_session().is_some()
     }
+    /// Whether the binder plans the caller's statements. The front end then leaves their views and calls to it.
+    fn uses_binder(&self) -> bool {
+        false
+    }
     /// Returns the schema as it would be if the caller made this change.
     ///
     /// Errors: those that would reject the change.

@@ -42,7 +42,8 @@ impl BinderPlanner {
         parameters: &Parameters,
         finish: impl FnOnce(Lowering<'_>) -> Result<T>,
     ) -> Result<(T, Vec<ResultColumn>)> {
-        let (catalog, style) = (SchemaCatalog(schema), self.style_of(schema)?);
+        let style = self.style_of(schema)?;
+        let catalog = SchemaCatalog::new(schema, &style);
         // The key of a cached plan has all other settings.
         if style.extra_float_digits < 1 {
             return Err(unsupported("its session rounds floats"));
@@ -70,9 +71,10 @@ impl Planner for BinderPlanner {
         query: &Query,
     ) -> Result<(LogicalPlan, Vec<String>)> {
         let style = Style { now_us: Some(schema.now_us()), ..self.style_of(schema)? };
-        let mut bound = Binder::new(&SchemaCatalog(schema), &style, Vec::new()).bind_query(query)?;
+        let catalog = SchemaCatalog::new(schema, &style);
+        let mut bound = Binder::new(&catalog, &style, Vec::new()).bind_query(query)?;
         (self.outputs)(&mut bound);
-        let plan = crate::plan(&bound, &[], &style, names)?;
+        let plan = crate::plan(&bound, &[], &catalog, names)?;
         Ok((plan, bound.query.outputs.into_iter().map(|output| output.name).collect()))
     }
 

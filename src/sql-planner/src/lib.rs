@@ -27,6 +27,7 @@ mod results;
 pub use entry::BinderPlanner;
 
 use binder::relation::BoundQuery;
+use catalog::SchemaCatalog;
 use datafusion::common::Column;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::LogicalPlan;
@@ -44,13 +45,14 @@ use std::collections::BTreeMap;
 fn plan(
     query: &BoundQuery,
     parameters: &[Value],
-    style: &Style,
+    catalog: &SchemaCatalog<'_>,
     names: &dyn ContextProvider,
 ) -> model::Result<LogicalPlan> {
     let mut planner = Planner {
         query,
         parameters,
-        style,
+        catalog,
+        style: catalog.style,
         names,
         columns: BTreeMap::new(),
         with_queries: BTreeMap::new(),
@@ -62,6 +64,7 @@ fn plan(
 struct Planner<'a> {
     query: &'a BoundQuery,
     parameters: &'a [Value],
+    catalog: &'a SchemaCatalog<'a>,
     style: &'a Style,
     names: &'a dyn ContextProvider,
     /// The plan's column for each of the tree's. A part that is planned again gets new ones.

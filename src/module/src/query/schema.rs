@@ -564,6 +564,10 @@ impl Schema for CatalogSchema {
         self.client.as_ref()
     }
 
+    fn uses_binder(&self) -> bool {
+        self.client.is_some() && crate::host::failpoint::uses_binder()
+    }
+
     fn row_count(&self, table: TableId) -> Option<u64> {
         self.rows.get(&table).copied()
     }

@@ -5,15 +5,18 @@ mod arrays;
 mod assignments;
 mod bits;
 mod bytes;
+mod catalog;
 mod comparisons;
 pub(crate) mod datetime;
 mod domains;
+mod extensions;
 mod formatting;
 mod inet;
 mod json;
 mod numbers;
 mod patterns;
 mod sequences;
+mod session;
 mod strings;
 
 use crate::table::Table;
@@ -28,15 +31,18 @@ pub fn builtins() -> &'static Table {
         assignments::register(&mut table);
         bits::register(&mut table);
         bytes::register(&mut table);
+        catalog::register(&mut table);
         comparisons::register(&mut table);
         datetime::register(&mut table);
         domains::register(&mut table);
+        extensions::register(&mut table);
         formatting::register(&mut table);
         inet::register(&mut table);
         json::register(&mut table);
         numbers::register(&mut table);
         patterns::register(&mut table);
         sequences::register(&mut table);
+        session::register(&mut table);
         strings::register(&mut table);
         table
     });

@@ -36,6 +36,9 @@ pub(super) const EXPANDED_BYTES_MAX: usize = 4 << 20;
 /// Errors: `LimitExceeded` for too many or too deep views; `Unsupported` for a locking clause; those of
 /// `function::expand`.
 pub(crate) fn expand(tree: &mut impl walk::Tree, schema: &dyn Schema) -> Result<()> {
+    if schema.uses_binder() {
+        return reject_locks(tree);
+    }
     expand_within(tree, schema, &mut ExpansionBudget::default())
 }
 

@@ -1,14 +1,17 @@
 //! Lowers a typed tree to an expression of DataFusion, from the leaves up. Constant parts are evaluated at once.
 
+mod catalog;
 mod keys;
 mod native;
+mod routines;
+mod session;
 mod subqueries;
 
 pub use keys::{Purpose, has_bytewise_equality};
 
 use crate::forms::{self, Digits, general_form};
 use crate::kernels::{Kernel, definition};
-use crate::{Planner, expected, unsupported};
+use crate::{Planner, expected};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result as DfResult;
@@ -184,7 +187,7 @@ impl Planner<'_> {
             (Operation::Subquery(position), _) => self.subquery(&self.query.subqueries[*position], expr, input),
             (Operation::With, [subject, body])
                 if subject.operands.is_empty()
-                    && !matches!(subject.operation, Operation::Call(_) | Operation::Subquery(_)) =>
+                    && !matches!(subject.operation, Operation::Call(_) | Operation::Routine(_) | Operation::Subquery(_)) =>
             {
                 self.lower(&with_subject(body, subject), input)
             }
@@ -223,6 +226,7 @@ impl Planner<'_> {
     fn whole_tree(&mut self, expr: &Expr, input: &DFSchema, inputs: &mut Vec<Lowered>) -> DfResult<Expr> {
         let needs_engine = match expr.operation {
             Operation::Call(entry) => entry.body.is_none(),
+            Operation::Routine(_) => true,
             _ => matches!(expr.operation, Operation::Column(_) | Operation::Parameter(_) | Operation::Subquery(_)),
         };
         if needs_engine && !reads_subject(expr) {
@@ -236,7 +240,11 @@ impl Planner<'_> {
     pub(crate) fn apply(&self, operation: &Operation, operands: &[Lowered], ty: Type) -> DfResult<Lowered> {
         let is_constant = operands.iter().all(|operand| operand.as_constant().is_some());
         let form = match (operation, ty.modifier(), operands.first().and_then(|it| Digits::of(&it.form))) {
-            (Operation::Call(entry), ..) if entry.body.is_none() => return self.engine_call(entry, ty),
+            (Operation::Routine(number), ..) => return self.routine_call(*number, operands, ty),
+            (Operation::Call(entry), ..) if entry.body.is_none() => {
+                let call = self.catalog_call(entry, operands, &ty)?;
+                return call.map_or_else(|| self.session_call(entry, operands, ty), Ok);
+            }
             (Operation::Call(entry), ..) if entry.signature.returns_set => DataType::new_list(general_form(&ty), true),
             // A decimal is never NaN, which a declared type would allow.
             (Operation::Call(entry), Modifier::Decimal { precision: precision @ ..=38, scale }, Some(_))
@@ -254,21 +262,12 @@ impl Planner<'_> {
         self.kernel(Expr::new(operation.clone(), operands, ty), inputs, form)
     }
 
-    fn engine_call(&self, entry: &scalar::Entry, ty: Type) -> DfResult<Lowered> {
-        let name = match entry.id.as_str() {
-            "random()" => "random",
-            "gen_random_uuid()" => "uuid",
-            id => return Err(unsupported(format_args!("{id} in this place"))),
-        };
-        Ok(Lowered::general(cast(self.function(name, Vec::new())?, general_form(&ty)), ty))
-    }
-
     pub(crate) fn function(&self, name: &str, arguments: Vec<df::Expr>) -> DfResult<df::Expr> {
         Ok(expected(self.names.get_function_meta(name), name)?.call(arguments))
     }
 
     /// A constant that fails stays a kernel, and fails only if a row reaches it.
-    fn kernel(&self, tree: Expr, inputs: Vec<Lowered>, form: DataType) -> DfResult<Lowered> {
+    pub(crate) fn kernel(&self, tree: Expr, inputs: Vec<Lowered>, form: DataType) -> DfResult<Lowered> {
         if inputs.is_empty()
             && !form.is_nested()
             && let Ok(value) = Inputs::new(&[], &[], self.style).evaluate(&tree)

@@ -9,6 +9,7 @@
 //! | `writes`, `privileges` | bind INSERT, UPDATE, DELETE and MERGE; list the privileges that a statement needs |
 //! | `expressions` | binds each form of an expression |
 //! | `overloads`, `coercion` | choose among overloads; find casts and common types |
+//! | `inlining` | binds the query of a user's function in the place of its call |
 //! | `domains` | writes out the constraints of a domain |
 //! | `scope` | the names that each level of a query can see |
 //! | `relation`, `explain` | the typed tree of a query, and its text for tests |
@@ -18,6 +19,7 @@ mod domains;
 mod errors;
 mod explain;
 mod expressions;
+mod inlining;
 mod overloads;
 pub mod privileges;
 mod queries;
@@ -26,6 +28,7 @@ mod scope;
 pub mod writes;
 
 pub use domains::Domain;
+pub use inlining::RoutineBody;
 pub use overloads::{ResultShape, RoutineDescription, RoutineParameter};
 pub use queries::ViewDescription;
 
@@ -70,6 +73,18 @@ pub trait Catalog {
     fn result_shape(&self, _routine: usize) -> ResultShape {
         ResultShape::default()
     }
+    /// The query that may take the place of a function's calls. None if they must stay calls.
+    fn routine_body(&self, _routine: usize) -> Result<Option<Arc<RoutineBody>>> {
+        Ok(None)
+    }
+    /// Whether statements may use the functions and forms that picodata has and PostgreSQL lacks.
+    fn is_lenient(&self) -> bool {
+        false
+    }
+    /// Whether an extension is installed.
+    fn has_extension(&self, _extension: model::Extension) -> bool {
+        false
+    }
     /// Finds the OID of a sequence by its stored name.
     fn sequence(&self, _name: &str) -> Option<u32> {
         None
@@ -106,6 +121,8 @@ pub struct Binder<'a> {
     detached: Option<&'a sql_syntax::writes::DetachedClauses>,
     /// Whether the DO NOTHING of the statement's INSERT stands for DO REPLACE.
     replaces: bool,
+    /// The call whose arguments the placeholders stand for, if this binder binds the query of a function.
+    inlined: Option<inlining::InlinedCall>,
     level: Level<'a>,
     /// The enclosing levels, outermost first.
     outer_levels: Vec<Level<'a>>,
@@ -132,6 +149,7 @@ impl<'a> Binder<'a> {
             role: None,
             detached: None,
             replaces: false,
+            inlined: None,
             level: Level::default(),
             outer_levels: Vec::new(),
             references: Vec::new(),

@@ -318,6 +318,7 @@ impl Session {
             apply_rules: &Ok,
         };
         let (plan, columns) = planner.plan(&names, &**schema, query)?;
+        let plan = shared_values::compute_once_per_row(plan).map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;
         Ok((plan, columns.into_iter().map(Output::with_same_planner_name).collect(), Vec::new()))
     }

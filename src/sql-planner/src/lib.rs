@@ -56,6 +56,7 @@ fn plan(
         names,
         columns: BTreeMap::new(),
         with_queries: BTreeMap::new(),
+        doublings: 0,
         next_number: query.columns.len(),
     };
     planner.statement().map_err(from_datafusion_error)
@@ -70,6 +71,8 @@ struct Planner<'a> {
     /// The plan's column for each of the tree's. A part that is planned again gets new ones.
     columns: BTreeMap<ColumnId, Lowered>,
     with_queries: BTreeMap<usize, relations::Derived>,
+    /// The number of enclosing subqueries that are being planned a second time.
+    doublings: usize,
     next_number: usize,
 }
 

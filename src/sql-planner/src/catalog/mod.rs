@@ -74,7 +74,18 @@ impl Catalog for SchemaCatalog<'_> {
         self.shape_of(routine)
     }
 
+    fn is_lenient(&self) -> bool {
+        true
+    }
+
+    fn has_extension(&self, extension: model::Extension) -> bool {
+        self.schema.has_extension(extension)
+    }
+
     fn user_type(&self, name: &str) -> Option<Type> {
+        if let Some(table) = self.stored_table(&[name.to_owned()]) {
+            return Some(Type::Record(table.columns.iter().cloned().collect()));
+        }
         if let UserType::Enum(definition) = self.schema.user_type(name)? {
             Some(Type::Enum(definition.intern()))
         } else {

@@ -63,6 +63,7 @@ impl Planner<'_> {
             (_, Some(Value::Double(float))) if *float != 0.0 => Ok(expr),
             // Adding 0.0 turns -0.0 into 0.0.
             _ if value.form.is_floating() && !value.is_stored() => Ok(expr + lit(ScalarValue::new_zero(&value.form)?)),
+            (Type::Base(base, _), _) if base.is_vector() => self.general_key(value),
             (Type::Base(Base::BPCHAR, _), _) => Ok(trim_padding(expr)),
             (Type::Base(base, _), _) if !matches!(*base, Base::NUMERIC | Base::INTERVAL | Base::JSONB | Base::INET) => {
                 Ok(expr)

@@ -1,6 +1,7 @@
 //! Lowers a typed tree to an expression of DataFusion, from the leaves up. Constant parts are evaluated at once.
 
 mod catalog;
+mod constants;
 mod keys;
 mod native;
 mod routines;
@@ -22,6 +23,7 @@ use scalar::evaluate::Inputs;
 use scalar::{ColumnId, Expr, Modifier, Operation, Type, builtins};
 use sql_functions::errors::to_datafusion_error;
 use std::sync::Arc;
+use subqueries::Use;
 
 /// An expression of DataFusion, with what it does not know about it.
 #[derive(Clone)]
@@ -184,7 +186,7 @@ impl Planner<'_> {
                 None => Err(to_datafusion_error(sql_functions::errors::missing_parameter_error())),
             },
             (Operation::Column(id), _) => self.column(*id, input),
-            (Operation::Subquery(position), _) => self.subquery(&self.query.subqueries[*position], expr, input),
+            (Operation::Subquery(position), _) => self.subquery(*position, expr, input, Use::Value),
             (Operation::With, [subject, body])
                 if subject.operands.is_empty()
                     && !matches!(subject.operation, Operation::Call(_) | Operation::Routine(_) | Operation::Subquery(_)) =>
@@ -200,6 +202,19 @@ impl Planner<'_> {
                 let operands = self.lower_all(operands, input)?;
                 self.apply(operation, &operands, ty)
             }
+        }
+    }
+
+    /// Like `lower`, for a condition whose NULL counts as false.
+    pub(crate) fn lower_condition(&mut self, expr: &Expr, input: &DFSchema) -> DfResult<Lowered> {
+        match expr.operation {
+            Operation::Subquery(position) => self.subquery(position, expr, input, Use::Condition),
+            Operation::And => {
+                let operands = expr.operands.iter().map(|operand| self.lower_condition(operand, input));
+                let operands = operands.collect::<DfResult<Vec<_>>>()?;
+                self.apply(&expr.operation, &operands, Type::BOOL)
+            }
+            _ => self.lower(expr, input),
         }
     }
 
@@ -267,13 +282,15 @@ impl Planner<'_> {
     }
 
     /// A constant that fails stays a kernel, and fails only if a row reaches it.
-    pub(crate) fn kernel(&self, tree: Expr, inputs: Vec<Lowered>, form: DataType) -> DfResult<Lowered> {
+    pub(crate) fn kernel(&self, mut tree: Expr, mut inputs: Vec<Lowered>, form: DataType) -> DfResult<Lowered> {
         if inputs.is_empty()
             && !form.is_nested()
             && let Ok(value) = Inputs::new(&[], &[], self.style).evaluate(&tree)
+            && constants::may_replace(&value, &tree)
         {
             return Lowered::constant(value.into_owned(), tree.ty.clone());
         }
+        constants::extract_large(&mut tree, &mut inputs)?;
         let arguments = [lit(definition(&tree, self.style))].into_iter().chain(inputs.iter().map(|it| it.expr.clone()));
         Ok(Lowered {
             expr: if tree.nodes().all(is_total) { Kernel::TotalTree } else { Kernel::Tree }.call(&form, arguments)?,

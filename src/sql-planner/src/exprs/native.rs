@@ -64,6 +64,9 @@ fn decimal_arithmetic(sign: &str, left: &Lowered, right: &Lowered) -> DfResult<O
 }
 
 fn native_cast(entry: &Entry, operand: &Lowered, ty: &Type) -> DfResult<Option<Lowered>> {
+    if let Some(same) = super::catalog::retyped(entry, operand, ty) {
+        return Ok(Some(same));
+    }
     let form = match entry.id.as_str() {
         "::text(varchar)" | "::varchar(text)" => {
             let origin = if operand.is_stored() { Origin::Stored } else { Origin::Other };

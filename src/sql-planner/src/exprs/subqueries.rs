@@ -10,14 +10,27 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison, SetQuantifier};
 use datafusion::logical_expr::{self as df, LogicalPlan, Operator, lit};
 use datafusion::scalar::ScalarValue;
+use model::{Code, Error};
 use scalar::{Expr, Operation, Type, builtins};
+use sql_functions::errors::to_datafusion_error;
+
+/// The most subqueries within one another that are each planned twice.
+const DOUBLINGS_MAX: usize = 8;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Use {
+    Value,
+    /// NULL counts as false.
+    Condition,
+}
 
 fn exists(plan: LogicalPlan) -> DfResult<df::Expr> {
     Ok(df::Expr::Exists(Exists::new(subquery_of(plan)?, false)))
 }
 
 impl Planner<'_> {
-    pub(super) fn subquery(&mut self, subquery: &Subquery, node: &Expr, input: &DFSchema) -> DfResult<Lowered> {
+    pub(super) fn subquery(&mut self, position: usize, node: &Expr, input: &DFSchema, used: Use) -> DfResult<Lowered> {
+        let subquery = &self.query.subqueries[position];
         let first_output = || expected(subquery.query.outputs.first().map(|it| &it.value), "an output");
         let test = || expected(node.operands.first(), "a comparison");
         let condition = match subquery.kind {
@@ -34,8 +47,7 @@ impl Planner<'_> {
                 let rows = self.relation(&subquery.query.relation)?;
                 exists(self.project(rows.plan, &[Lowered::general(lit(true), Type::BOOL)])?.0)?
             }
-            SubqueryKind::Any => self.quantified(subquery, test()?, true, input)?,
-            SubqueryKind::All => self.quantified(subquery, test()?, false, input)?,
+            SubqueryKind::Any | SubqueryKind::All => self.quantified(subquery, test()?, input, used)?,
         };
         Ok(Lowered::general(condition, Type::BOOL))
     }
@@ -65,12 +77,12 @@ impl Planner<'_> {
         self.scalar_subquery(rows, &Expr::new(Operation::Coalesce, operands, ty.clone()))
     }
 
-    fn quantified(&mut self, subquery: &Subquery, test: &Expr, is_any: bool, input: &DFSchema) -> DfResult<df::Expr> {
+    fn quantified(&mut self, subquery: &Subquery, test: &Expr, input: &DFSchema, used: Use) -> DfResult<df::Expr> {
+        let (is_any, rows) = (matches!(subquery.kind, SubqueryKind::Any), self.subquery_rows(subquery)?);
         if let (Operation::Call(entry), [left, right]) = (&test.operation, &test.operands[..])
             && let Some((op, purpose)) = comparison(entry)
         {
-            let (left, rows) = (self.lower(left, input)?, self.subquery_rows(subquery)?);
-            let right = self.lower(right, rows.plan.schema())?;
+            let (left, right) = (self.lower(left, input)?, self.lower(right, rows.plan.schema())?);
             if let Some([left, key]) = self.comparable(&left, &right, purpose)? {
                 let (expr, subquery) =
                     (Box::new(left), subquery_of(self.project(rows.plan, &[Lowered { expr: key, ..right }])?.0)?);
@@ -84,13 +96,25 @@ impl Planner<'_> {
             }
         }
         // One row that passes decides ANY, and one that fails decides ALL. Otherwise a NULL makes the result NULL.
-        let mut some_row = |condition: Expr| {
-            let rows = self.subquery_rows(subquery)?;
-            exists(self.filter(rows.plan, &condition)?)
-        };
-        let is_decided = some_row(test.clone().negated_if(!is_any))?;
-        let is_unknown = some_row(Expr::predicate(Operation::IsNull, [test.clone()]))?;
+        let is_decided = exists(self.filter(rows.plan, &test.clone().negated_if(!is_any))?)?;
+        if is_any && used == Use::Condition {
+            return Ok(is_decided);
+        }
+        let is_unknown = self.has_row_with_null(subquery, test)?;
         let is_decided = is_decided.or(is_unknown.and(lit(ScalarValue::Boolean(None))));
         Ok(if is_any { is_decided } else { !is_decided })
+    }
+
+    /// Plans the subquery a second time, so a plan doubles with each level of such subqueries.
+    fn has_row_with_null(&mut self, subquery: &Subquery, test: &Expr) -> DfResult<df::Expr> {
+        if self.doublings == DOUBLINGS_MAX {
+            let message = format!("comparisons of rows with subqueries are nested more than {DOUBLINGS_MAX} deep");
+            return Err(to_datafusion_error(Error::new(Code::LimitExceeded, message).with_hint("use EXISTS")));
+        }
+        self.doublings += 1;
+        let rows = self.subquery_rows(subquery)?;
+        let plan = self.filter(rows.plan, &Expr::predicate(Operation::IsNull, [test.clone()]))?;
+        self.doublings -= 1;
+        exists(plan)
     }
 }

@@ -55,7 +55,12 @@ fn read_style(reader: &mut Reader<'_>) -> Result<Style> {
 }
 
 pub fn evaluate(definition: &[u8], inputs: &[ColumnarValue], rows: usize, form: &DataType) -> DfResult<ArrayRef> {
-    let arrays = inputs.iter().map(|input| input.to_array(rows)).collect::<DfResult<Vec<_>>>()?;
+    // A constant stays a column of one value.
+    let column = |input: &ColumnarValue| match input {
+        ColumnarValue::Scalar(constant) => constant.to_array(),
+        ColumnarValue::Array(column) => Ok(column.clone()),
+    };
+    let arrays = inputs.iter().map(column).collect::<DfResult<Vec<_>>>()?;
     evaluate_arrays(definition, &arrays, rows, form).map_err(to_datafusion_error)
 }
 
@@ -69,11 +74,15 @@ fn evaluate_arrays(definition: &[u8], arrays: &[ArrayRef], rows: usize, form: &D
             *column = forms::read(&arrays[id.0], &node.ty)?.into_iter();
         }
     }
-    let (mut row, mut results, mut meter) = (Vec::new(), Vec::with_capacity(rows), Meter::default());
+    let (mut row, mut results) = (vec![Value::Null; columns.len()], Vec::with_capacity(rows));
+    let mut meter = Meter::default();
     for _ in 0..rows {
         meter.add(STEPS_PER_ROW)?;
-        row.clear();
-        row.extend(columns.iter_mut().map(|column| column.next().unwrap_or(Value::Null)));
+        for (cell, column) in row.iter_mut().zip(&mut columns) {
+            if let Some(value) = column.next() {
+                *cell = value;
+            }
+        }
         results.push(Inputs::new(&row, &[], &style).evaluate(&expr)?.into_owned());
     }
     forms::write(&results, &expr.ty, form)

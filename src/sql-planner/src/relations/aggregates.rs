@@ -5,7 +5,7 @@
 
 use crate::exprs::{Lowered, Purpose, call};
 use crate::forms::{Digits, NARROW_DIGITS_MAX, PACKED, general_form};
-use crate::kernels::NUMERIC_SUM;
+use crate::kernels::{NUMERIC_MEAN, NUMERIC_SUM};
 use crate::{Planner, unsupported};
 use binder::relation::{AggregateCall, Computed, SortKey};
 use datafusion::arrow::datatypes::DataType;
@@ -59,6 +59,14 @@ fn filtered(value: Expr, call: &AggregateCall) -> Expr {
     Expr::new(Operation::Case, [condition, value, Expr::constant(Value::Null, ty.clone())], ty)
 }
 
+fn form_of_sum(value: &Lowered) -> Option<DataType> {
+    Digits::of(&value.form).and_then(|it| Digits { whole: it.whole + COUNT_DIGITS, ..it }.form())
+}
+
+fn has_narrow_sum(value: &Lowered) -> bool {
+    matches!(form_of_sum(value), Some(DataType::Decimal128(..)))
+}
+
 impl Planner<'_> {
     /// Returns the part's result, which can be lowered after `name_parts`.
     pub(super) fn add_part(&mut self, parts: &mut Parts, part: Part) -> Expr {
@@ -105,6 +113,9 @@ impl Planner<'_> {
             }
             "sum" if *ty == Type::INT8 => Some(plain(name, vec![value.cast_to(&DataType::Int64)?])),
             "sum" | "avg" if *ty == Type::NUMERIC => match self.exact_sum(value, written.is_distinct, parts)? {
+                Some(sum) if name == "avg" && !sum.is_distinct && !parts.is_window && has_narrow_sum(value) => {
+                    Some(Part { name: NUMERIC_MEAN, ..sum })
+                }
                 Some(sum) if name == "avg" && !value.expr.is_volatile() => {
                     return self.exact_average(sum, value, parts);
                 }
@@ -137,12 +148,11 @@ impl Planner<'_> {
 
     /// A sum in a form that no number of rows can overflow.
     fn exact_sum(&self, value: &Lowered, is_distinct: bool, parts: &Parts) -> DfResult<Option<Part>> {
-        let digits = Digits::of(&value.form);
-        let form = match digits.and_then(|it| Digits { whole: it.whole + COUNT_DIGITS, ..it }.form()) {
+        let form = match form_of_sum(value) {
             Some(DataType::Decimal256(precision, scale)) if !is_distinct => {
                 Some(DataType::Decimal256((precision - ADDED_SUM_DIGITS).max(NARROW_DIGITS_MAX), scale))
             }
-            Some(DataType::Decimal128(..)) => digits.and_then(Digits::form),
+            Some(DataType::Decimal128(..)) => Digits::of(&value.form).and_then(Digits::form),
             _ => None,
         };
         Ok(match form {

@@ -17,16 +17,15 @@ use crate::exprs::{Lowered, call};
 use crate::forms::general_form;
 use binder::relation::{Computed, JoinKind, Relation, SortKey, Step, Window};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Column, JoinConstraint, JoinType, NullEquality, Spans, UnnestOptions};
+use datafusion::common::{Column, JoinConstraint, JoinType, NullEquality, Spans, TableReference, UnnestOptions};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
     self as df, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, Sort, cast, lit,
 };
-use generics::Plan;
 use model::Value;
 use scalar::{ColumnId, Expr, Type};
 use sql_engine::planning::outer_columns_of;
+use sql_syntax::SECURITY_BARRIER_ALIAS;
 use std::sync::Arc;
 
 pub struct Rows {
@@ -50,21 +49,6 @@ fn filtered(plan: LogicalPlan, condition: df::Expr) -> DfResult<LogicalPlan> {
     Filter::try_new(condition, Arc::new(plan)).map(LogicalPlan::Filter)
 }
 
-/// The engine runs a correlated subquery once for each distinct outer value, and computes those values a second time.
-fn check_volatile_calls(plan: &LogicalPlan) -> DfResult<()> {
-    let (mut is_volatile, mut is_correlated) = (false, false);
-    plan.apply_deep(&mut |node| {
-        is_volatile |= node.expressions().iter().any(df::Expr::is_volatile);
-        is_correlated |= node.contains_outer_reference();
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    if is_volatile && is_correlated {
-        Err(crate::unsupported("a volatile function beside a correlated subquery"))
-    } else {
-        Ok(())
-    }
-}
-
 impl Planner<'_> {
     pub(crate) fn statement(&mut self) -> DfResult<LogicalPlan> {
         // A write in WITH must run even if nothing reads it, and then no step below would meet it.
@@ -76,7 +60,6 @@ impl Planner<'_> {
         // A subquery among the outputs becomes a join, which must come before the sort.
         let (plan, outputs) = self.extend(rows.plan, &outputs)?;
         let plan = self.sorted(plan, &rows.order)?;
-        check_volatile_calls(&plan)?;
         let columns = outputs.iter().map(|output| self.result_column(output)).collect::<DfResult<_>>()?;
         Projection::try_new(columns, Arc::new(plan)).map(LogicalPlan::Projection)
     }
@@ -111,21 +94,51 @@ impl Planner<'_> {
             Step::DistinctOn { keys, order } => self.distinct_on(rows, keys, order),
             Step::Sort(keys) => Ok(Rows { order: keys.clone(), ..rows }),
             Step::Limit { offset, count, with_ties } => self.limit(rows, offset.as_ref(), count.as_ref(), *with_ties),
-            Step::Barrier => Err(crate::unsupported("a security barrier")),
+            Step::Barrier => Ok(Rows { plan: self.barrier(rows.plan)?, ..rows }),
             Step::Lock(_) => Err(crate::unsupported("a locking clause")),
             Step::Write(_) => Err(crate::unsupported("a write")),
         }
     }
 
     pub(crate) fn filter(&mut self, plan: LogicalPlan, condition: &Expr) -> DfResult<LogicalPlan> {
-        let condition = self.lower(condition, plan.schema())?;
+        let condition = self.lower_condition(condition, plan.schema())?;
         filtered(plan, condition.expr)
     }
 
+    /// Keeps conditions that may fail from being pushed into a plan. Its columns keep their names.
+    fn barrier(&mut self, plan: LogicalPlan) -> DfResult<LogicalPlan> {
+        let alias = TableReference::bare(format!("{SECURITY_BARRIER_ALIAS}{}", self.new_id().0));
+        let (mut inner, mut outer) = (Vec::new(), Vec::new());
+        for column in plan.schema().columns() {
+            let name = self.new_name().name;
+            inner.push(df::Expr::Column(column.clone()).alias(&name));
+            let hidden = df::Expr::Column(Column::new(Some(alias.clone()), name));
+            outer.push(hidden.alias_qualified(column.relation, column.name));
+        }
+        let inner = LogicalPlan::Projection(Projection::try_new(inner, Arc::new(plan))?);
+        let aliased = LogicalPlan::SubqueryAlias(df::SubqueryAlias::try_new(Arc::new(inner), alias)?);
+        Projection::try_new(outer, Arc::new(aliased)).map(LogicalPlan::Projection)
+    }
+
+    /// The keys become columns: DataFusion compares sort keys often, and two calls by all of its settings.
     fn sorted(&mut self, plan: LogicalPlan, order: &[SortKey]) -> DfResult<LogicalPlan> {
-        let mut expr = self.sort_exprs(order, plan.schema())?;
-        expr.retain(|key| key.expr.any_column_refs());
-        Ok(if expr.is_empty() { plan } else { LogicalPlan::Sort(Sort { expr, input: Arc::new(plan), fetch: None }) })
+        let mut keys = self.sort_exprs(order, plan.schema())?;
+        keys.retain(|key| key.expr.any_column_refs() || key.expr.is_volatile());
+        if keys.is_empty() {
+            return Ok(plan);
+        }
+        let mut computed = Vec::new();
+        for key in keys.iter_mut().filter(|key| key.expr.try_as_col().is_none()) {
+            let name = self.new_name();
+            computed.push(std::mem::replace(&mut key.expr, name.clone().into()).alias(name.name));
+        }
+        let input = if computed.is_empty() {
+            plan
+        } else {
+            let exprs = plan.schema().columns().into_iter().map(df::Expr::Column).chain(computed).collect();
+            LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?)
+        };
+        Ok(LogicalPlan::Sort(Sort { expr: keys, input: Arc::new(input), fetch: None }))
     }
 
     /// Returns a plan with just these values, and their columns.
@@ -176,7 +189,7 @@ impl Planner<'_> {
             JoinKind::Full => JoinType::Full,
         };
         let filter = match condition {
-            Some(condition) => Some(self.lower(condition, &left.schema().join(right.schema())?)?.expr),
+            Some(condition) => Some(self.lower_condition(condition, &left.schema().join(right.schema())?)?.expr),
             None => (kind != JoinType::Inner).then(|| lit(true)),
         };
         let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNothing);

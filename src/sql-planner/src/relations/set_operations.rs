@@ -82,6 +82,8 @@ impl Planner<'_> {
         let (call, column) =
             (AggregateCall { entry, arguments, is_distinct: false, order: Vec::new(), filter: None }, self.new_id());
         let groups = self.aggregate(rows, &keys, None, &[Computed { column, value: (&call, Type::INT4) }])?;
-        Ok(filtered(groups.plan, self.columns[&column].expr.clone().eq(lit(wanted)))?.into())
+        let kept = filtered(groups.plan, self.columns[&column].expr.clone().eq(lit(wanted)))?;
+        // A condition must not fail for a row that EXCEPT removes.
+        Ok(if operator == SetOperator::Except { self.barrier(kept)? } else { kept }.into())
     }
 }

@@ -3,11 +3,12 @@
 use crate::names::{identifier, quote_literal};
 use crate::objects::{self, Class, ClassKind, Constraint, ConstraintKind};
 use crate::snapshot::Catalog;
-use model::routine::{Parameter, ParameterMode, Returns, RoutineKind, Volatility};
+use model::routine::{BodyForm, Parameter, ParameterMode, Returns, RoutineKind, Volatility};
 use model::{
     Column, ColumnType, CompiledExpression, Deferral, ForeignKey, Generated, ReferentialAction, Routine, Table, Value,
 };
 use postgres::oids;
+use postgres::split::Statements;
 use postgres::types::Type;
 use postgres::variables::split_names;
 
@@ -235,6 +236,17 @@ fn setting_text(name: &str, value: &str) -> String {
     format!(" SET {} TO {}", identifier(name), items.join(", "))
 }
 
+/// The body of a routine in the standard's syntax; None if it was written in quotes.
+pub fn standard_body_text(routine: &Routine) -> Option<String> {
+    let line = |(_, statement): (usize, &str)| {
+        let statement = statement.trim_end();
+        let may_end_in_comment = statement.lines().last().is_some_and(|last| last.contains("--"));
+        format!(" {statement}{};\n", if may_end_in_comment { "\n" } else { "" })
+    };
+    let text = || format!("BEGIN ATOMIC\n{}END", Statements::new(&routine.body).map(line).collect::<String>());
+    (routine.body_form == Some(BodyForm::Standard)).then(text)
+}
+
 /// The statement that creates the routine.
 pub fn create_routine_text(catalog: &Catalog, routine: &Routine) -> String {
     let (name, kind) = (catalog.qualified_name(routine.sql_name()), routine.kind.to_string());
@@ -265,7 +277,7 @@ pub fn create_routine_text(catalog: &Catalog, routine: &Routine) -> String {
         Some(attributes).filter(|attributes| !attributes.is_empty()),
         (!settings.is_empty()).then(|| settings.join("\n")),
         place,
-        Some(format!("AS {tag}${}{tag}$", routine.body)),
+        standard_body_text(routine).or_else(|| Some(format!("AS {tag}${}{tag}$", routine.body))),
     ];
     lines.into_iter().flatten().map(|line| line + "\n").collect()
 }

@@ -175,6 +175,12 @@ pub fn routine_result(call: &Call<'_>) -> Result<Value> {
     })
 }
 
+/// NULL for a role that may not call the routine, like `prosrc`.
+pub fn standard_body(call: &Call<'_>) -> Result<Value> {
+    let routine = call.catalog.objects().routines.get(&call.oid(0)?).filter(|it| call.catalog.may_execute(it));
+    found(routine.and_then(|routine| definitions::standard_body_text(routine)))
+}
+
 /// Errors: `AccessDenied`, because only those who may call a routine see its body.
 pub fn routine_definition(call: &Call<'_>) -> Result<Value> {
     let Some(routine) = call.catalog.objects().routines.get(&call.oid(0)?) else { return Ok(Value::Null) };

@@ -87,7 +87,7 @@ pub static FUNCTIONS: &[Function] = &[
     }),
     function("pg_get_function_result", BY_OID, TEXT, describe::routine_result),
     // Bodies are stored as strings, for which PostgreSQL returns NULL too.
-    function("pg_get_function_sqlbody", BY_OID, TEXT, no_such_object),
+    function("pg_get_function_sqlbody", BY_OID, TEXT, describe::standard_body),
     function("pg_get_functiondef", BY_OID, TEXT, describe::routine_definition),
     function("pg_get_indexdef", &[&[OID], &[OID, INT4, BOOL]], TEXT, describe::index_definition),
     function("pg_get_partkeydef", BY_OID, TEXT, no_such_object),

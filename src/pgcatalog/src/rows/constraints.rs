@@ -5,10 +5,12 @@ use crate::definitions::TextForm;
 use crate::indexes::operator_class;
 use crate::objects::{self, Class, ClassKind, ConstraintKind, Key, column_numbers};
 use crate::snapshot::Catalog;
-use crate::{builtins, definitions, relations};
+use crate::{builtins, definitions, named_objects, relations};
+use model::routine::BodyForm;
 use model::{Column, Deferral, Generated, PrivilegeTarget, Table};
 use postgres::oids;
 use postgres::types::Type;
+use std::collections::BTreeSet;
 
 pub(super) fn all_indexes(catalog: &Catalog) -> impl Iterator<Item = (&Class, &Key)> {
     catalog.classes().filter_map(|class| match &class.kind {
@@ -110,7 +112,10 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
                 add(own, index, NORMAL);
                 key.parent_columns.iter().for_each(|at| add(own, column(parent, *at), NORMAL));
             }
-            ConstraintKind::Check(_) => {}
+            ConstraintKind::Check(at) => {
+                let called = named_objects::routines(catalog, &constraint.table.checks[*at].program.text, None);
+                called.into_iter().for_each(|oid| add(own, (pg_proc, oid, 0), NORMAL));
+            }
         }
     }
     for class in catalog.classes().filter(|class| class.guarded_by.is_some()) {
@@ -124,7 +129,7 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
         }
         match &class.kind {
             ClassKind::Index(key) if !keys.contains(&class.oid) => {
-                let columns = std::collections::BTreeSet::from_iter(key.definition.columns());
+                let columns = BTreeSet::from_iter(key.definition.columns());
                 columns.into_iter().for_each(|at| add(own, column(&key.table, at), AUTOMATIC));
             }
             ClassKind::Sequence(sequence, Some((table, at))) => {
@@ -149,8 +154,8 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
         {
             add(own, (pg_class, oids::of_sequence(sequence.id), 0), NORMAL);
         }
-        called_by_default(catalog, &default.table.columns[default.position])
-            .for_each(|oid| add(own, (pg_proc, oid, 0), NORMAL));
+        let called = called_by_default(catalog, &default.table.columns[default.position]);
+        called.into_iter().for_each(|oid| add(own, (pg_proc, oid, 0), NORMAL));
     }
     for domain in catalog.state.schema.domains() {
         let base = Type::of_column(domain.ty.scalar()).0;
@@ -160,19 +165,33 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
     }
     objects.routines.iter().for_each(|(oid, routine)| add((pg_proc, *oid, 0), schema_of(&routine.name), NORMAL));
     for (oid, routine) in &objects.routines {
-        let called = routine.depends_on.iter().filter_map(|name| catalog.state.schema.routines.get(name));
-        called.for_each(|called| add((pg_proc, *oid, 0), (pg_proc, oids::of_routine(called.id), 0), NORMAL));
+        let body = if routine.body_form == Some(BodyForm::Standard) { routine.body.as_str() } else { "" };
+        let mut called = named_objects::routines(catalog, body, Some(routine));
+        let stored = routine.depends_on.iter().filter_map(|name| catalog.state.schema.routines.get(name));
+        called.extend(stored.map(|it| oids::of_routine(it.id)));
+        called.into_iter().for_each(|called| add((pg_proc, *oid, 0), (pg_proc, called, 0), NORMAL));
+        for used in named_objects::relations(catalog, body) {
+            add((pg_proc, *oid, 0), (pg_class, used, 0), NORMAL);
+        }
         for table in routine.row_types() {
             add((pg_proc, *oid, 0), (pg_type, crate::definitions::row_type(catalog, table).0, 0), NORMAL);
         }
     }
 }
 
-/// The OIDs of the functions of a default that runs as a query. A dump must create them before the table.
-fn called_by_default<'a>(catalog: &'a Catalog, column: &'a Column) -> impl Iterator<Item = u32> + 'a {
-    let needs = column.queried_default().and_then(|default| default.query_needs()).unwrap_or_default();
-    needs.iter().filter_map(move |need| match &need.on {
-        PrivilegeTarget::Routine(name) => catalog.state.schema.routines.get(name).map(|it| oids::of_routine(it.id)),
+/// The OIDs of the functions of a default or a generated column. A dump must create them before the table.
+fn called_by_default(catalog: &Catalog, column: &Column) -> BTreeSet<u32> {
+    let Some(needs) = column.queried_default().and_then(|default| default.query_needs()) else {
+        let text = match (&column.expression, &column.generated) {
+            (Some(program), _) => &program.text,
+            (_, Some(Generated::Computed(program))) => &program.text,
+            _ => return BTreeSet::new(),
+        };
+        return named_objects::routines(catalog, text, None);
+    };
+    let called = needs.iter().filter_map(|need| match &need.on {
+        PrivilegeTarget::Routine(name) => catalog.state.schema.routines.get(name),
         _ => None,
-    })
+    });
+    called.map(|it| oids::of_routine(it.id)).collect()
 }

@@ -11,6 +11,7 @@ pg_get_constraintdef, pg_get_viewdef, pg_get_ruledef, pg_get_triggerdef | oid [,
 pg_get_indexdef | index [, number, pretty] | TEXT | the statement that creates an index, or one of its columns
 pg_get_expr | expression, table [, pretty] | TEXT | the text of a default or a condition in `pg_attrdef` or `pg_constraint`
 pg_get_functiondef | routine | TEXT | the statement that creates a routine; needs the right to execute it
+pg_get_function_sqlbody | routine | TEXT | a RETURN or BEGIN ATOMIC body, in the latter form; NULL for one in quotes
 pg_get_function_arguments, pg_get_function_identity_arguments, pg_get_function_result | routine | TEXT | the parameters of a routine with and without defaults; its result
 pg_get_serial_sequence | table, column | TEXT | the name of the sequence of a SERIAL or identity column
 pg_get_userbyid | role | name | the name of a role
@@ -33,5 +34,5 @@ pg_is_other_temp_schema | oid | BOOLEAN | whether it is the temporary schema of 
 pg_is_wal_replay_paused | | BOOLEAN | false
 getdatabaseencoding | | name | `UTF8`
 pg_encoding_to_char, pg_char_to_encoding | number; name | name; INTEGER | converts between an encoding's number and its name
-pg_get_partkeydef, pg_get_statisticsobjdef_columns, pg_get_function_sqlbody, pg_stat_get_numscans, pg_conversion_is_visible, pg_operator_is_visible, pg_statistics_obj_is_visible, pg_ts_config_is_visible | oid | as in PostgreSQL | NULL: picodata has no such objects or counters
+pg_get_partkeydef, pg_get_statisticsobjdef_columns, pg_stat_get_numscans, pg_conversion_is_visible, pg_operator_is_visible, pg_statistics_obj_is_visible, pg_ts_config_is_visible | oid | as in PostgreSQL | NULL: picodata has no such objects or counters
 ";

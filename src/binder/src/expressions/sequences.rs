@@ -1,5 +1,5 @@
 //! The argument that names a sequence in `nextval`, `currval` and `setval`. A literal becomes the sequence's OID here,
-//! and any other text in a cast that the executor evaluates. No other place takes the type `regclass`.
+//! and any other text in a cast that the executor evaluates.
 
 use super::without_parentheses;
 use crate::Binder;
@@ -23,14 +23,33 @@ fn cast_name(argument: &FunctionArg) -> Option<&ast::Expr> {
     (catalog_type(data_type) == Some(Base::REGCLASS)).then_some(expr)
 }
 
+fn literal_text(expr: &Expr) -> Option<&str> {
+    match expr.as_constant() {
+        Some(Value::Text(text)) if expr.ty.is_unknown() => Some(text),
+        _ => None,
+    }
+}
+
 impl<'a> Binder<'a> {
     /// Binds the arguments of a built-in function.
     pub(super) fn arguments_of(&mut self, function: &str, written: &'a [FunctionArg]) -> Result<Arguments> {
-        let takes_sequence = matches!(function, "nextval" | "currval" | "setval");
-        let Some(name) = written.first().filter(|_| takes_sequence).and_then(cast_name) else {
+        if !matches!(function, "nextval" | "currval" | "setval") {
             return self.arguments(written);
+        }
+        let Some(name) = written.first().and_then(cast_name) else {
+            let mut arguments = self.arguments(written)?;
+            if let Some(first) = arguments.values.first_mut()
+                && let Some(name) = literal_text(first)
+            {
+                *first = self.sequence_constant(name)?;
+            }
+            return Ok(arguments);
         };
-        let sequence = self.expr(name).and_then(|it| self.coerce(it, &Base::REGCLASS.into(), CastContext::Implicit))?;
+        let name = self.expr(name)?;
+        let sequence = match literal_text(&name) {
+            Some(name) => self.sequence_constant(name)?,
+            None => self.coerce(name, &Base::REGCLASS.into(), CastContext::Implicit)?,
+        };
         let mut arguments = self.arguments(&written[1..])?;
         arguments.values.insert(0, sequence);
         Ok(arguments)

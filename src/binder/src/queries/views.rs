@@ -65,7 +65,7 @@ impl Binder<'_> {
     }
 
     /// Exchanges the state that belongs to the whole statement, and keeps that of the scope.
-    fn exchange_statement(&mut self, other: &mut Binder<'_>) {
+    pub(crate) fn exchange_statement(&mut self, other: &mut Binder<'_>) {
         swap(&mut self.columns, &mut other.columns);
         swap(&mut self.subqueries, &mut other.subqueries);
         swap(&mut self.with_queries, &mut other.with_queries);

@@ -7,6 +7,8 @@
 //!
 //! | module       | purpose                                                                      |
 //! |--------------|------------------------------------------------------------------------------|
+//! | `sited`      | the form that calls with effects have in the plan of a `Planner`             |
+//! | `early`      | finds those of them whose results are known before the plan runs             |
 //! | `unused`     | removes the calls whose results nothing reads                                |
 //! | `constants`  | finds the calls that are made once, before the others                        |
 //! | `placement`  | moves conditions, sorts and limits below calls, and calls out of joins       |
@@ -14,8 +16,10 @@
 //! | `subqueries` | makes a subquery with calls run for exactly the rows that reach it           |
 
 pub mod constants;
+pub mod early;
 pub mod placement;
 pub mod rounds;
+pub mod sited;
 pub mod subqueries;
 pub mod unused;
 
@@ -57,12 +61,12 @@ pub fn is_notify(call: &ScalarFunction) -> bool {
 
 /// Whether a call has an effect that restricts the places where it may stand.
 pub fn is_restricted(call: &ScalarFunction) -> bool {
-    has_effect(call) && !is_notify(call)
+    has_effect(call) && !is_notify(call) && !sited::is_sequence_call(call)
 }
 
-/// Whether a call is that of a volatile interpreted function, or of `pg_notify`.
+/// Whether a call is that of a volatile interpreted function or of `pg_notify`, or a sited one on a sequence.
 pub fn may_write(call: &ScalarFunction) -> bool {
-    is_notify(call) || callee_of(&call.func).is_some_and(|callee| callee.is_volatile)
+    is_notify(call) || sited::is_sequence_call(call) || callee_of(&call.func).is_some_and(|callee| callee.is_volatile)
 }
 
 /// Whether a call must be taken out of its plan.

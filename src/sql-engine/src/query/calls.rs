@@ -10,6 +10,7 @@ use crate::plan::semantics::materialize::is_self_contained;
 use crate::plan::server_calls::constants::{constants_as_subqueries, without_calls_in_cells};
 use crate::plan::server_calls::placement::place_calls;
 use crate::plan::server_calls::rounds::{AddedColumn, Call, Round, next_round, passes_input_on};
+use crate::plan::server_calls::sited::is_sequence_call;
 use crate::plan::server_calls::subqueries::{
     NumberedRows, is_unconditional_filter, replace_subqueries, subqueries_with_calls,
 };
@@ -42,6 +43,8 @@ pub(super) struct MadeCalls {
     subplans: Vec<(LogicalPlan, LogicalPlan)>,
     /// The sites of the volatile calls in these subplans.
     sites: HashSet<usize>,
+    /// Whether the query runs for EXPLAIN, which takes no values from sequences.
+    pub is_explained: bool,
 }
 
 impl Engine {
@@ -77,7 +80,7 @@ impl CallMaker<'_> {
     /// Makes the calls of a query or a subquery, except those for which it needs an outer row.
     fn make_all(&mut self, mut plan: LogicalPlan) -> BoxFuture<'_, Result<LogicalPlan>> {
         async move {
-            if plan_calls(&plan, is_interpreted) {
+            if plan_calls(&plan, |call| is_interpreted(call) || is_sequence_call(call)) {
                 plan = self.inline_constants(plan).await?;
             }
             // The numbers of `nextval` follow ORDER BY.

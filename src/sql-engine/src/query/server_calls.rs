@@ -1,7 +1,8 @@
 //! Makes the calls of the built-in functions that have effects, for the rows that `calls` has collected.
 
 use super::RunningQuery;
-use crate::plan::server_calls::{self, unused};
+use super::sequence_calls::SequenceNames;
+use crate::plan::server_calls::{self, early, sited, unused};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, StringViewArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::LogicalPlan;
@@ -19,6 +20,16 @@ use std::time::Duration;
 const SLEEP_MAX_S: f64 = 1e7;
 
 impl RunningQuery {
+    /// Replaces the calls that `plan::server_calls::early` finds with their results.
+    pub(super) async fn make_early_calls(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        if !server_calls::plan_calls(&plan, sited::is_sited) {
+            return Ok(plan);
+        }
+        let client = self.site.schema.client_session().map(|client| &**client);
+        let plan = early::with_settings(plan, client).map_err(from_datafusion_error)?;
+        self.make_early_sequence_calls(plan).await
+    }
+
     /// Checks the places of a plan's calls, drops those that no row reaches, and resolves those of `pg_blocking_pids`.
     pub(super) async fn prepare_server_calls(&self, mut plan: LogicalPlan) -> Result<LogicalPlan> {
         if server_calls::plan_calls(&plan, server_calls::is_server_call) {
@@ -50,10 +61,10 @@ impl RunningQuery {
             return self.export_snapshot(reached).await;
         }
         if let Effect::Sequence(function) = effect {
-            let mut values = Vec::with_capacity(reached.len());
+            let (mut values, mut names) = (Vec::with_capacity(reached.len()), SequenceNames::default());
             for row in 0..reached.len() {
                 values.push(match arguments_of_row(columns, reached, row)? {
-                    Some(arguments) => Some(self.call_on_sequence(function, &arguments).await?),
+                    Some(arguments) => Some(self.call_on_sequence(function, &arguments, &mut names).await?),
                     None => None,
                 });
             }
@@ -164,7 +175,8 @@ fn arguments_of_row(columns: &[ArrayRef], reached: &BooleanArray, row: usize) ->
 
 /// Errors: `Unsupported` if the plan has a call that `keep_calls` cannot leave in it. EXPLAIN runs parts of a plan, and must make none.
 pub(super) fn check_explainable(plan: &LogicalPlan) -> Result<()> {
-    match server_calls::find_call_in_plan(plan, server_calls::is_restricted).map_err(from_datafusion_error)? {
+    let is_refused: server_calls::CallTest = |call| server_calls::is_restricted(call) || sited::is_sequence_call(call);
+    match server_calls::find_call_in_plan(plan, is_refused).map_err(from_datafusion_error)? {
         Some(name) => Err(unexplainable_error(&name)),
         None => Ok(()),
     }

@@ -5,8 +5,9 @@
 
 mod expressions;
 mod names;
-mod standard_forms;
 mod views;
+
+pub use crate::expand::views::for_binder::{ViewReader, check_for_binder};
 
 use crate::describe::{argument_types, describe, placeholder_types};
 use crate::parse::parse;

@@ -3,8 +3,7 @@
 
 use super::expressions::Printer;
 use super::names::NamePrinter;
-use super::standard_forms;
-use crate::expand::views::rewritten_text;
+use crate::expand::views::{rewritten_text, standard_forms};
 use crate::names::Relation;
 use crate::parse::parse_stored;
 use crate::statement::Statement;

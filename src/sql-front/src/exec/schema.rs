@@ -243,6 +243,9 @@ impl Execution<'_> {
         let found = self.executor.engine.resolve(&*schema, &mut resolved)?;
         let view = views::define_view(name, columns, &resolved, found, &*schema)?;
         let mut probe = views::with_limit_zero(&resolved)?;
+        if schema.uses_binder() {
+            views::for_binder::restore_for_binder(&mut probe, &*schema)?;
+        }
         views::expand(&mut probe, &*schema)?;
         nextval::reject_nextval_for_each_row(&probe)?;
         let columns =

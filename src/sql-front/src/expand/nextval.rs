@@ -5,7 +5,7 @@
 //! a value for each row is left to the engine, if the order of its calls does not matter.
 //!
 //! Only the engine can evaluate `setval`, a computed name, or a call in a branch. A query that has one is left to it,
-//! because the order of all its calls matters.
+//! because the order of all its calls matters. So is each query that the binder plans.
 
 use model::temporary;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, Value};
@@ -52,6 +52,9 @@ pub(crate) async fn evaluate_nextval(
     cluster: &Arc<dyn Cluster>,
     deadline: Instant,
 ) -> Result<()> {
+    if schema.uses_binder() {
+        return Ok(());
+    }
     let found = Finder::of(query, false)?;
     if found.is_empty() {
         return Ok(());
@@ -163,6 +166,9 @@ fn has_conditional_call(query: &Query) -> Result<bool> {
 ///
 /// Errors: `NoSuchTable`; `Unsupported` for a function that calls `nextval` for each row.
 pub(crate) fn stub_nextval(query: &mut Query, schema: &dyn Schema) -> Result<()> {
+    if schema.uses_binder() {
+        return Ok(());
+    }
     let number = |found: Call| match found.call {
         SequenceCall::Next { name } => require_sequence(schema, &name).map(|_| 1),
         _ => Ok(1),

@@ -4,6 +4,9 @@
 //! meaning that it had when it was created: its stored SQL has all column names qualified, so tables may gain columns,
 //! and its tables are schema-qualified here, so no name of the outer query can capture them.
 
+pub(crate) mod for_binder;
+pub(crate) mod standard_forms;
+
 use crate::expand::function::{self, ExpansionBudget};
 use crate::expand::{cast_calls, nextval, overloads};
 use crate::names::Relation;
@@ -205,20 +208,19 @@ impl Expansion<'_> {
         for from in &mut select.from {
             if let TableFactor::Derived { subquery, alias: Some(alias), .. } = &mut from.relation {
                 std::mem::swap(subquery, &mut inner);
-                alias.name = quoted(if self.hides_rows(view) { SECURITY_BARRIER_ALIAS } else { view.name.as_str() });
+                alias.name = quoted(if hides_rows(view, self.schema) { SECURITY_BARRIER_ALIAS } else { view.name.as_str() });
             }
         }
         Ok(query)
     }
+}
 
-    /// Whether the view reads anything that the caller has no privilege to read.
-    fn hides_rows(&self, view: &View) -> bool {
-        let need = |name: &String| RequiredRights { on: PrivilegeTarget::Table(name.clone()), rights: Rights::SELECT };
-        let call =
-            |name: &String| RequiredRights { on: PrivilegeTarget::Routine(name.clone()), rights: Rights::EXECUTE };
-        let needs: Vec<RequiredRights> = view.uses.iter().map(need).chain(view.calls.iter().map(call)).collect();
-        self.schema.authorize(&needs).is_err()
-    }
+/// Whether the view reads anything that the caller has no privilege to read.
+fn hides_rows(view: &View, schema: &dyn Schema) -> bool {
+    let need = |name: &String| RequiredRights { on: PrivilegeTarget::Table(name.clone()), rights: Rights::SELECT };
+    let call = |name: &String| RequiredRights { on: PrivilegeTarget::Routine(name.clone()), rights: Rights::EXECUTE };
+    let needs: Vec<RequiredRights> = view.uses.iter().map(need).chain(view.calls.iter().map(call)).collect();
+    schema.authorize(&needs).is_err()
 }
 
 /// Wraps a query in a security barrier, so that outer expressions never see the rows that it filters out.

@@ -36,7 +36,7 @@ const LINEAR: &str = "
     array array_append array_cat array_length array_lower array_ndims array_prepend array_upper cardinality slice
     subscript
 
-    family host masklen greatest least num_nonnulls num_nulls sort_key
+    domain_check domain_not_null family host masklen greatest least num_nonnulls num_nulls sort_key
 ";
 /// Their time, or the size of their result, may be the product of two operands' lengths.
 const QUADRATIC: &str = "
@@ -45,7 +45,7 @@ const QUADRATIC: &str = "
 ";
 /// Those of NUMERIC compute series.
 const LINEAR_FOR_FLOATS: &str = "^ exp ln log log10 pow power";
-const INFALLIBLE: &str = "lower sort_key trim_scale upper";
+const INFALLIBLE: &str = "gen_random_uuid lower random sort_key trim_scale upper";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cost {
@@ -57,10 +57,16 @@ fn is_listed(entry: &Entry, names: &str) -> bool {
     names.split_ascii_whitespace().any(|name| name == entry.signature.name)
 }
 
+/// Whether a node is one of the calls without a body that a kernel makes by itself.
+pub fn is_random(node: &Expr) -> bool {
+    matches!(node.operation, Operation::Call(entry) if matches!(entry.id.as_str(), "random()" | "gen_random_uuid()"))
+}
+
 fn cost_of_call(entry: &Entry, node: &Expr) -> Option<Cost> {
     let second = node.operands.get(1);
     let second_is = |base: Base| second.is_some_and(|operand| operand.ty.base() == base);
     let is_linear = match entry.signature.name.as_str() {
+        _ if is_random(node) => true,
         _ if entry.body.is_none() || entry.signature.returns_set || entry.volatility == Volatility::Volatile => false,
         _ if matches!(entry.kind, Kind::Cast(_)) => {
             let is_long = matches!(node.ty.modifier(), Modifier::Length(length) if length > PADDED_LENGTH_MAX);

@@ -1,6 +1,7 @@
 //! Lowers expressions. An operation becomes the executor's own only if that gives exactly the results of its entry.
 
 use super::comparisons::comparison_of;
+use super::costs::is_random;
 use super::{Lowered, Lowering};
 use crate::forms::{Digits, NARROW_DIGITS_MAX, mismatch};
 use crate::relations::without_padding;
@@ -11,6 +12,7 @@ use model::Result;
 use scalar::{Base, ColumnId, Entry, Expr, Operation, Type};
 use sql_functions::errors::from_datafusion_error;
 use sql_syntax::parameter::ParameterType;
+use std::ptr;
 
 fn integer_bits(ty: &Type) -> Option<u8> {
     match ty.base() {
@@ -79,7 +81,7 @@ impl Lowering<'_> {
             (O::Column(id), _) => self.column(*id),
             (O::Parameter(position), _) => self.parameter(*position, ty),
             (O::Subquery(position), _) => self.subquery(&self.query.subqueries[*position], node),
-            // No expression here is volatile, so the subject can be computed for each of its uses.
+            // The subject is computed for each of its uses.
             (O::With, [subject, body]) => self.lower(subject).and_then(|subject| self.with_subject(subject, body)),
             (O::Subject, _) => {
                 let subject = self.subjects.pop().ok_or_else(mismatch)?;
@@ -129,6 +131,9 @@ impl Lowering<'_> {
     }
 
     pub(super) fn with_subject(&mut self, subject: Lowered, body: &Expr) -> Result<Lowered> {
+        if subject.expr.is_volatile() {
+            return Err(unsupported("it uses a random value twice"));
+        }
         self.subjects.push(subject);
         let result = self.lower(body);
         self.subjects.pop();
@@ -160,6 +165,11 @@ impl Lowering<'_> {
     }
 
     fn call(&mut self, node: &Expr) -> Result<Lowered> {
+        // A storage may run a fragment twice, to check that its rows have not changed, and must get the same rows.
+        let is_output = || self.query.query.outputs.iter().flat_map(|it| it.value.nodes()).any(|it| ptr::eq(it, node));
+        if is_random(node) && !is_output() {
+            return Err(unsupported("it uses a random value outside its select list"));
+        }
         let operands = node.operands.iter().map(|operand| self.value(operand)).collect::<Result<_>>()?;
         self.apply(&node.operation, operands, node.ty.clone())
     }

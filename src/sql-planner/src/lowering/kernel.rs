@@ -4,8 +4,12 @@
 
 use super::costs::{self, Cost};
 use super::{Lowered, Lowering};
-use crate::forms::mismatch;
+use crate::forms::{self, mismatch};
 use crate::kernels::{definition, read_definition};
+use datafusion::arrow::datatypes::Field;
+use datafusion::config::ConfigOptions;
+use datafusion::functions::{math, string};
+use datafusion::logical_expr::ScalarFunctionArgs;
 use light::Expr as LightExpr;
 use light::expr::{Function, Kernel};
 use light::planner::unsupported;
@@ -15,9 +19,10 @@ use postgres::values::Style;
 use scalar::evaluate::{Host, Inputs};
 use scalar::table::Volatility;
 use scalar::{Base, Expr, Operation, Type};
+use sql_functions::errors::from_datafusion_error;
 use sql_syntax::parameter::ParameterType;
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// Begins the definition of a kernel. No MessagePack begins so, and an instance without these kernels refuses it.
 const TAG: u8 = 0xc1;
@@ -91,9 +96,25 @@ impl Host for Arguments<'_> {
         if has_uuid(ty) { to_tree_value(Value::clone(value), ty).map(Cow::Owned) } else { Ok(Cow::Borrowed(value)) }
     }
 
-    fn call<'a>(&'a self, _: &'a Expr, _: &Inputs<'a>) -> Result<Value> {
-        Err(Error::internal("a kernel calls a function without a body"))
+    fn call<'a>(&'a self, node: &'a Expr, _: &Inputs<'a>) -> Result<Value> {
+        if !costs::is_random(node) {
+            return Err(Error::internal("a kernel calls a function without a body"));
+        }
+        random_value(&node.ty)
     }
+}
+
+/// Takes a number or a UUID from the same generators as DataFusion.
+fn random_value(ty: &Type) -> Result<Value> {
+    static OPTIONS: LazyLock<Arc<ConfigOptions>> = LazyLock::new(Arc::default);
+    let function = if ty.base() == Base::UUID { string::uuid() } else { math::random() };
+    let generate = || {
+        let return_field = Arc::new(Field::new("", function.return_type(&[])?, false));
+        let (args, arg_fields, config_options) = (Vec::new(), Vec::new(), OPTIONS.clone());
+        let call = ScalarFunctionArgs { args, arg_fields, number_rows: 1, return_field, config_options };
+        function.invoke_with_args(call)?.into_array(1)
+    };
+    forms::read(&generate().map_err(from_datafusion_error)?, ty)?.pop().ok_or_else(mismatch)
 }
 
 impl Kernel for TreeKernel {
@@ -148,13 +169,13 @@ impl Lowering<'_> {
         if tree.nodes().any(reads_time) {
             inputs.push(LightExpr::Slot(self.time_slot(ParameterType::StatementTime)?));
         }
-        let ty = tree.ty.clone();
+        let (ty, is_volatile) = (tree.ty.clone(), tree.nodes().any(costs::is_random));
         let function = Function {
             definition: [vec![TAG], definition(&tree, self.style)].concat(),
             constant_bytes,
             multiplies_lengths,
             may_fail: costs::may_fail(&tree),
-            is_volatile: false,
+            is_volatile,
             kernel: Some(Arc::new(TreeKernel::new(tree, *self.style))),
         };
         Ok(Lowered::new(LightExpr::Call(function, inputs), ty))

@@ -77,7 +77,8 @@ impl Lowering<'_> {
             }
             Step::Expand { .. } => Err(unsupported("it has a set-returning function")),
             Step::Lock(_) | Step::Write(_) => Err(unsupported("it locks or writes rows")),
-            Step::Barrier => Err(unsupported("it reads a view with a security barrier")),
+            // The executor's planner never moves a condition that may fail, so all readers can share one plan.
+            Step::Barrier => Ok(rows),
         }
     }
 

@@ -5,7 +5,7 @@
 //! - An operand of a condition, as in `WHERE id = f(1)`, can then choose an index. PostgreSQL evaluates it while it
 //!   plans the query, so this raises no error that it would not.
 
-use super::{columns_read, has_calls, is_interpreted, may_write, node_has_calls};
+use super::{columns_read, has_calls, has_effect, is_interpreted, may_write, node_has_calls};
 use crate::plan::unnest::ShortCircuit;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue, Spans};
@@ -58,7 +58,7 @@ fn is_uncorrelated(expr: &Expr) -> bool {
 
 /// Whether an expression has the same value for all rows. A subquery runs once, whatever it calls.
 pub(super) fn is_constant(expr: &Expr) -> bool {
-    let is_volatile = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if may_write(call));
+    let is_volatile = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if may_write(call) || has_effect(call));
     is_uncorrelated(expr) && !expr.is_volatile() && !expr.exists(&mut |part| Ok(is_volatile(part))).unwrap_or(true)
 }
 

@@ -5,6 +5,7 @@
 //! built-in function with an effect, and a subquery that has calls, each get a round of their own.
 
 use super::constants::is_constant;
+use super::sited::is_sited;
 use super::{
     columns_read, expr_calls, find_call_in_plan, has_calls, has_effect, is_server_call, name_of, node_has_calls,
     plan_calls, visible_columns, with_inputs,
@@ -97,6 +98,7 @@ impl Call {
     fn is_copied_by(&self, expr: &Expr) -> bool {
         match self.callee() {
             Some(callee) if callee.site.is_some() => callee_of_expr(expr) == Some(callee),
+            _ if matches!(expr, Expr::ScalarFunction(call) if is_sited(call)) => self.expr == *expr,
             _ => self.effect().is_none() && self.expr == *expr,
         }
     }

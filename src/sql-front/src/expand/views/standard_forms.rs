@@ -1,4 +1,4 @@
-//! Writes the internal calls in a view's stored query as the SQL that they stand for, so that a dump can be loaded.
+//! Writes the internal calls in a view's stored query as the SQL that they stand for, for dumps and for the binder.
 //!
 //! A view is stored after name resolution, which has rewritten these forms:
 //!
@@ -13,6 +13,7 @@
 //! | the text of `struct(...)`                      | the text of `ROW(...)`                     |
 //! | the columns that SEARCH and CYCLE have added   | the same with `ARRAY[...]` and `ROW(...)`  |
 
+use crate::parse::template::parse_query_template;
 use model::{Result, Value};
 use sql_syntax::array_rows::{ARRAY_OR_EMPTY, NUMBERED_ROWS, numbered_field};
 use sql_syntax::call::{SINGLE_ROW_FUNCTION, builtin_call};
@@ -62,10 +63,10 @@ impl RewritingVisitor for StandardForms {
     }
 
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        if let Expr::Cast { expr: row, .. } = expr
-            && let Some(("struct", fields)) = call_of(row)
+        if let Expr::Cast { expr: operand, .. } = expr
+            && let Some(row) = row_constructor(operand)
         {
-            **row = builtin_call("ROW", fields);
+            **operand = row;
         }
         let restored = match call_of(expr) {
             Some((ARRAY_OR_EMPTY, arguments)) => array_query(&arguments),
@@ -82,6 +83,24 @@ impl RewritingVisitor for StandardForms {
         }
         Ok(())
     }
+}
+
+/// Returns `ROW(...)` for `struct(...)`.
+pub(super) fn row_constructor(expr: &Expr) -> Option<Expr> {
+    let ("struct", fields) = call_of(expr)? else { return None };
+    Some(builtin_call("ROW", fields))
+}
+
+/// Returns the standard form of the `array_to_string(json_rows(...), separator)` that prints an array on several lines.
+pub(super) fn element_texts(expr: &Expr) -> Result<Option<Expr>> {
+    let Some(("array_to_string", mut arguments)) = call_of(expr) else { return Ok(None) };
+    let Some((name, json)) = arguments.get(..1).and_then(json_call) else { return Ok(None) };
+    let mut query = parse_query_template("SELECT 1")?;
+    if let SetExpr::Select(select) = &mut *query.body {
+        select.projection = vec![SelectItem::UnnamedExpr(builtin_call(&name, json))];
+    }
+    arguments[0] = array_of(*query);
+    Ok(Some(builtin_call("array_to_string", arguments)))
 }
 
 /// PostgreSQL refuses a bare constant in GROUP BY, where resolution has put it in the place of its alias.
@@ -230,11 +249,15 @@ fn array_query(arguments: &[Expr]) -> Option<Expr> {
     if let SetExpr::Select(select) = &mut *query.body {
         select.projection.truncate(1);
     }
+    Some(array_of(query))
+}
+
+fn array_of(query: Query) -> Expr {
     let mut array = builtin_call("ARRAY", []);
     if let Expr::Function(function) = &mut array {
         function.args = FunctionArguments::Subquery(Box::new(query));
     }
-    Some(array)
+    array
 }
 
 /// Returns the name and the positional arguments of a call without a schema.

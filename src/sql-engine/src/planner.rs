@@ -4,6 +4,7 @@ use datafusion::logical_expr::planner::ContextProvider;
 use datafusion::logical_expr::{AggregateUDF, LogicalPlan, ScalarUDF};
 use light::expr::Kernel;
 use model::Result;
+use postgres::types::{Field, Type};
 use sql_cluster::Schema;
 use sql_cluster::result::ResultColumn;
 use sql_syntax::parameter::Parameters;
@@ -27,6 +28,12 @@ pub trait Planner: Send + Sync {
         schema: &dyn Schema,
         query: &Query,
     ) -> Result<(LogicalPlan, Vec<String>)>;
+
+    /// Returns the columns of a query as a client sees them. It gives a type to each parameter that is `Type::UNKNOWN`,
+    /// if a use in the query implies one.
+    ///
+    /// Errors: name and type errors.
+    fn describe(&self, schema: &dyn Schema, query: &Query, parameters: &mut [Type]) -> Result<Vec<Field>>;
 
     /// See `Engine::lower_query`.
     fn lower_query(

@@ -4,7 +4,7 @@
 
 use async_trait::async_trait;
 use model::{ColumnType, ExecutorChoice, Result, Value};
-use postgres::types::Field;
+use postgres::types::{Field, Type};
 use sql_cluster::result::{ResultColumn, RowSet, RowSink};
 use sql_cluster::stop::StopFlag;
 use sql_cluster::{Cluster, FunctionCaller, Schema};
@@ -71,6 +71,20 @@ pub trait QueryEngine: Send + Sync {
     ///
     /// Errors: name and type errors.
     fn fields(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<Vec<Field>>;
+
+    /// Returns the columns of a query as a client sees them. It gives a type to each parameter that is `Type::UNKNOWN`,
+    /// if a use in the query implies one. Only for a schema that `uses_binder`.
+    ///
+    /// Errors: name and type errors.
+    fn describe(&self, schema: &dyn Schema, query: &Query, parameters: &mut [Type]) -> Result<Vec<Field>>;
+
+    /// Fails if a query has a name that it does not define itself, such as a column of an enclosing query.
+    fn check_names(&self, schema: &dyn Schema, query: &mut Query) -> Result<()> {
+        match schema.uses_binder() {
+            true => self.describe(schema, query, &mut []).map(drop),
+            false => self.resolve(schema, query).map(drop),
+        }
+    }
 
     /// Errors: name and type errors, also for a constant that the readers of this view would read differently.
     fn check_view(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<()>;

@@ -1,5 +1,7 @@
 //! Implements the engine's `Planner`: binds a query, and turns it into a plan for one of the executors.
 
+mod description;
+
 use crate::catalog::SchemaCatalog;
 use crate::lowering::{Lowering, kernel, literal_types};
 use crate::results;
@@ -9,6 +11,7 @@ use datafusion::logical_expr::planner::ContextProvider;
 use datafusion::logical_expr::{AggregateUDF, LogicalPlan, ScalarUDF};
 use light::planner::unsupported;
 use model::{Error, Result};
+use postgres::types::{Field, Type};
 use postgres::values::Style;
 use sql_cluster::Schema;
 use sql_cluster::result::ResultColumn;
@@ -76,6 +79,11 @@ impl Planner for BinderPlanner {
         (self.outputs)(&mut bound);
         let plan = crate::plan(&bound, &[], &catalog, names)?;
         Ok((plan, bound.query.outputs.into_iter().map(|output| output.name).collect()))
+    }
+
+    fn describe(&self, schema: &dyn Schema, query: &Query, parameters: &mut [Type]) -> Result<Vec<Field>> {
+        let style = Style { now_us: Some(schema.now_us()), ..self.style_of(schema)? };
+        description::describe(&SchemaCatalog::new(schema, &style), query, parameters)
     }
 
     fn lower_query(

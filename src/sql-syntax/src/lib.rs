@@ -28,6 +28,7 @@ pub mod search_and_cycle;
 pub mod server_functions;
 pub mod set_functions;
 mod set_subquery;
+pub mod stored_value;
 mod string_prefixes;
 pub mod time_zone;
 pub mod types;

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use datafusion::arrow::datatypes::FieldRef;
 use model::msgpack::Reader;
 use model::{ColumnType, Error, ExecutorChoice, Result, Value};
-use postgres::types::Field;
+use postgres::types::{Field, Type};
 use sql_cluster::result::{ResultColumn, RowSet, RowSink};
 use sql_cluster::{Cluster, FunctionCaller, Schema};
 use sql_engine::{Engine, Limits, QueryInput, QueryOutput, encode};
@@ -116,7 +116,11 @@ impl QueryEngine for EngineWithLimits {
     }
 
     fn fields(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<Vec<Field>> {
-        self.engine.fields(schema, query)
+        if schema.uses_binder() { self.describe(&**schema, query, &mut []) } else { self.engine.fields(schema, query) }
+    }
+
+    fn describe(&self, schema: &dyn Schema, query: &Query, parameters: &mut [Type]) -> Result<Vec<Field>> {
+        self.engine.describe(schema, query, parameters)
     }
 
     fn check_view(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<()> {

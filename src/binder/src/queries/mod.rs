@@ -1,5 +1,6 @@
 //! Binds a query: its WITH, its body, and the ORDER BY and LIMIT around that.
 
+mod description;
 mod from;
 mod grouping;
 mod joins;

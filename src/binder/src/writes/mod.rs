@@ -9,12 +9,14 @@
 //! | `insert`, `conflict`, `implication` | INSERT; ON CONFLICT; the partial indexes that it can use |
 //! | `update`, `assignments` | UPDATE and DELETE; the list after SET |
 //! | `merge` | MERGE |
+//! | `stored_values` | the new values of a write that the front end has turned into a query |
 
 mod assignments;
 mod conflict;
 mod implication;
 mod insert;
 mod merge;
+mod stored_values;
 mod target;
 mod tree;
 mod update;

@@ -37,7 +37,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use model::budget::Budget;
 use model::{Code, Error, Result, Table, TableId, Value};
-use postgres::types::Field;
+use postgres::types::{Field, Type};
 use sql_cluster::result::ResultColumn;
 use sql_cluster::stop::StopFlag;
 use sql_cluster::{DataReader, FragmentFrames, FunctionCaller, Schema};
@@ -269,6 +269,14 @@ impl Engine {
         Ok(columns.map(|(output, field)| Field::new(output.name, types::postgres_type(field))).collect())
     }
 
+    /// See `Planner::describe`.
+    ///
+    /// Errors: also `Internal` for a caller that no planner serves.
+    pub fn describe(&self, schema: &dyn Schema, query: &Query, parameters: &mut [Type]) -> Result<Vec<Field>> {
+        let planner = self.session.planner_for(schema).ok_or_else(|| Error::internal("the caller has no planner"))?;
+        planner.describe(schema, query, parameters)
+    }
+
     /// Checks the query of a new view.
     ///
     /// Errors: name and type errors, also for a date such as `'today'`, which each reader would read differently.
@@ -343,6 +351,7 @@ impl Engine {
     pub async fn explain(&self, cluster: Arc<dyn DataReader>, input: QueryInput<'_>) -> Result<Vec<String>> {
         let explain = async {
             let mut running = self.start(cluster, &input, false);
+            running.calls.is_explained = true;
             let (logical, _) = self.logical_plan(&mut running, &input).await?;
             server_calls::check_explainable(&logical)?;
             let logical = match plan_calls(&logical, |call| is_interpreted(call) || is_notify(call)) {
@@ -364,6 +373,7 @@ impl Engine {
         let began = Instant::now();
         let analyze = async {
             let mut running = self.start(cluster, &input, true);
+            running.calls.is_explained = true;
             let (output, plan) = self.run(&mut running, &input).await?;
             let memory_bytes = running.peak_memory_bytes.load(Ordering::Relaxed);
             let mut lines = vec![explain::analyze_summary_line(output.row_count(), began.elapsed(), memory_bytes)];
@@ -496,6 +506,7 @@ impl Engine {
             Some(rerun) => rerun.next_plan()?,
             None => running.products.first_plan(plan_with)?,
         };
+        let plan = running.make_early_calls(plan).await?;
         let has_effects = || plan_calls(&plan, |call| has_effect(call) || may_write(call));
         if running.rerun.is_none() && running.products.has_next() && has_effects() {
             running.rerun = Some(rerun::Rerun::new(running.products.clone(), plan_with));

@@ -6,11 +6,14 @@
 //!
 //! | | |
 //! |---|---|
+//! | `bound`, `casts` | for a schema that `uses_binder`, in place of all others |
 //! | `statement` | splits a statement into queries and assigned values |
 //! | `queries`, `expressions`, `functions` | infer their types |
 //! | `rules` | common types, and the results of operators |
 //! | `parameters` | the types found so far, and the casts that make the execution use them |
 
+mod bound;
+mod casts;
 mod expressions;
 mod functions;
 mod parameters;
@@ -57,6 +60,9 @@ pub(super) fn describe(
     parsed: &Parsed,
     given: &[Type],
 ) -> Result<CacheableDescription> {
+    if schema.uses_binder() {
+        return bound::describe(engine, &**schema, text, parsed, given);
+    }
     let parameters = Parameters::new(parsed, given, &**schema);
     let declared = parameters.types().to_vec();
     let parts = StatementQueries::of(&parsed.statement, engine, schema, text, &declared)?;
@@ -129,6 +135,9 @@ pub(super) fn parameter_types(
     statement: &Statement,
     declared: &[Type],
 ) -> Result<Vec<Option<Type>>> {
+    if schema.uses_binder() {
+        return bound::parameter_types(engine, &**schema, statement, declared);
+    }
     let parts = StatementQueries::of(statement, engine, schema, "", declared)?;
     let mut inference = Inference::new(engine, schema, Parameters::of_types(declared));
     parts.infer(&mut inference)?;

@@ -8,6 +8,7 @@ use crate::dml::{DmlExecution, coerce_to_column};
 use crate::names::NameResolver;
 use crate::statement::IndexDraft;
 use model::{Code, Error, Result, Table, Value, sqlstate};
+use sql_cluster::Schema;
 use sql_syntax::index_matching::{IndexPattern, implied_conditions, normal_form};
 use sql_syntax::literal;
 use sql_syntax::parts::quoted;
@@ -160,12 +161,12 @@ impl DmlExecution<'_> {
             let key = |row: &Vec<Value>| table.primary_key.iter().map(|at| row[*at].clone()).collect();
             return self.cluster.rows(table, rows.iter().map(key).collect(), self.deadline).await;
         }
-        let mut found = Vec::with_capacity(rows.len());
+        let (mut found, schema) = (Vec::with_capacity(rows.len()), self.cluster.schema());
         for chunk in rows.chunks(CHUNK_ROWS) {
             let first = found.len();
             found.resize(first + chunk.len(), None);
             let unassigned = vec![None; table.columns.len() + 1];
-            for mut row in self.rows(lookup(table, arbiter, chunk)?, &unassigned).await? {
+            for mut row in self.rows(lookup(table, arbiter, chunk, &*schema)?, &unassigned).await? {
                 let values = row.split_off(1);
                 let old = values.into_iter().enumerate().map(|(at, value)| coerce_to_column(table, at, value));
                 let Some(Value::Integer(number)) = row.first() else {
@@ -181,7 +182,12 @@ impl DmlExecution<'_> {
 }
 
 /// Builds a query for the numbers of the new rows whose key exists, joined with the existing rows.
-fn lookup(table: &Table, arbiter: &Arbiter, rows: &[Vec<Value>]) -> Result<Box<sqlparser::ast::Query>> {
+fn lookup(
+    table: &Table,
+    arbiter: &Arbiter,
+    rows: &[Vec<Value>],
+    schema: &dyn Schema,
+) -> Result<Box<sqlparser::ast::Query>> {
     let column =
         |relation: &str, at: usize| Expr::CompoundIdentifier(vec![quoted(relation), quoted(&table.columns[at].name)]);
     let both = |left: Expr, op, right: Expr| Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) };
@@ -201,6 +207,6 @@ fn lookup(table: &Table, arbiter: &Arbiter, rows: &[Vec<Value>]) -> Result<Box<s
     }
     let number = Expr::CompoundIdentifier(vec![quoted(NEW), quoted(ROW_NUMBER_COLUMN)]);
     let items = std::iter::once(number).chain((0..table.columns.len()).map(|at| column(OLD, at))).collect();
-    let new = literal_rows::relation(table, NEW, rows.iter().map(Vec::as_slice))?;
+    let new = literal_rows::relation(table, NEW, rows.iter().map(Vec::as_slice), schema)?;
     Ok(query_of(items, vec![target_table_from_item(table, Some(OLD)), new], condition))
 }

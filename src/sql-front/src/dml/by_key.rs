@@ -14,6 +14,7 @@ use model::{Column, ColumnType, Result, Table, Value, text};
 use sql_cluster::result::{ResultColumn, RowSet};
 use sql_cluster::{Cluster, Schema};
 use sql_syntax::printing::to_sql;
+use sql_syntax::stored_value::unmarked;
 use sql_syntax::types::{column_type, is_plain_numeric, time_rounding};
 use sql_syntax::{fold_case, literal, plain_select};
 use sqlparser::ast::{BinaryOperator, CastKind, Expr, Query, SelectItem, TableFactor, TableWithJoins};
@@ -47,7 +48,7 @@ impl KeyedChange {
         });
         let values: Vec<Expr> = values.collect::<Option<_>>()?;
         let constants = values.iter().zip(set).map(|(expr, column)| {
-            coerce_to_column(table, *column, constant(expr, table.columns[*column].ty, dml.zone)?).ok()
+            coerce_to_column(table, *column, constant(unmarked(expr), table.columns[*column].ty, dml.zone)?).ok()
         });
         let constants: Vec<Option<Value>> = constants.collect();
         let others = values.into_iter().zip(set).zip(&constants).filter(|(_, constant)| constant.is_none());
@@ -57,11 +58,17 @@ impl KeyedChange {
         }
         let is_read = |at: &usize| table.primary_key.contains(at) || target.columns.read.contains(at);
         let read: Vec<usize> = table.visible_positions().filter(is_read).collect();
-        let text = to_sql(Expr::Tuple(values.clone())).ok()?;
-        let cache_key = format!("{} {} {:?} {read:?} {text}", table.id, table.version, target.qualifier);
+        let text = to_sql(Expr::Tuple(values.iter().map(unmarked).cloned().collect())).ok()?;
+        let cache_key = format!("{} {} {:?} {read:?} {set:?} {text}", table.id, table.version, target.qualifier);
         let query = || {
             let columns: Vec<&Column> = read.iter().map(|at| &table.columns[*at]).collect();
-            let row = literal_rows::relation_of_columns(&columns, &target.qualifier, std::iter::empty()).ok()?;
+            let row = literal_rows::relation_of_columns(
+                &columns,
+                &target.qualifier,
+                std::iter::empty(),
+                &*dml.cluster.schema(),
+            )
+            .ok()?;
             Some(query_of(values, vec![row], None))
         };
         let assignments = dml.cached_assignments(cache_key, query, &target_types(table, 0, &set))?;

@@ -14,10 +14,9 @@ use crate::names::NameResolver;
 use crate::params::substitute;
 use crate::statement::{Insert, OnConflict};
 use model::{Code, Error, Result, Table, Value};
-use sql_cluster::RowChange;
+use sql_cluster::{RowChange, Schema};
 use sql_syntax::Name;
 use sql_syntax::parts::quoted;
-use sql_syntax::time_zone;
 use sql_syntax::whole_rows::EXCLUDED;
 use sqlparser::ast::{BinaryOperator, Expr, Query};
 use std::collections::HashSet;
@@ -73,9 +72,7 @@ impl ConflictUpdate {
         };
         let selection = selection.as_deref().map(bound);
         let values = assignments.iter().zip(&set).map(|((_, value), column)| match value {
-            Some(value) => {
-                time_zone::assignment_in_dialect(bound(value), table.columns[*column].ty, names.schema.dialect())
-            }
+            Some(value) => crate::dml::assigned_value(bound(value), table.columns[*column].ty, names.schema),
             None => crate::dml::default_expression(table, *column),
         });
         let values: Vec<Expr> = values.collect();
@@ -91,8 +88,9 @@ impl ConflictUpdate {
     }
 
     /// Builds a query for the new values. Its FROM clause has the columns of the existing and of the proposed row.
-    pub fn projection_query(&self, table: &Table, qualifier: &str) -> Result<Box<Query>> {
-        let relations = [qualifier, EXCLUDED].map(|name| literal_rows::relation(table, name, std::iter::empty()));
+    pub fn projection_query(&self, table: &Table, qualifier: &str, schema: &dyn Schema) -> Result<Box<Query>> {
+        let relations =
+            [qualifier, EXCLUDED].map(|name| literal_rows::relation(table, name, std::iter::empty(), schema));
         Ok(query_of(self.values.clone(), relations.into_iter().collect::<Result<_>>()?, self.selection.clone()))
     }
 }
@@ -196,7 +194,7 @@ impl DmlExecution<'_> {
         update: &ConflictUpdate,
         pairs: &[Pair],
     ) -> Option<Vec<(usize, Vec<Value>)>> {
-        let query = update.projection_query(table, qualifier).ok()?;
+        let query = update.projection_query(table, qualifier, &*self.cluster.schema()).ok()?;
         let mut assignments = self.lower_assignments(query, &target_types(table, 0, &update.set))?;
         let mut new = Vec::with_capacity(pairs.len());
         for (at, pair) in pairs.iter().enumerate() {
@@ -217,8 +215,9 @@ impl DmlExecution<'_> {
         ConflictUpdate { set, values, selection, .. }: &ConflictUpdate,
         pairs: &[Pair],
     ) -> Result<Vec<(usize, Vec<Value>)>> {
-        let old = literal_rows::relation(table, qualifier, pairs.iter().map(|pair| &pair.old[..]))?;
-        let excluded = literal_rows::relation(table, EXCLUDED, pairs.iter().map(|pair| &pair.excluded[..]))?;
+        let schema = self.cluster.schema();
+        let old = literal_rows::relation(table, qualifier, pairs.iter().map(|pair| &pair.old[..]), &*schema)?;
+        let excluded = literal_rows::relation(table, EXCLUDED, pairs.iter().map(|pair| &pair.excluded[..]), &*schema)?;
         let number = |relation: &str| Expr::CompoundIdentifier(vec![quoted(relation), quoted(ROW_NUMBER_COLUMN)]);
         let both = |left, op, right| Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) };
         let mut condition = both(number(qualifier), BinaryOperator::Eq, number(EXCLUDED));

@@ -9,8 +9,8 @@ use crate::dml::{DmlExecution, Returning, TargetRowsQuery};
 use crate::expand::{nextval, views};
 use crate::statement::returning::ExtraColumn;
 use model::{Code, Column, ColumnType, Error, Result, Table, Value};
-use sql_cluster::RowChange;
 use sql_cluster::result::RowSet;
+use sql_cluster::{RowChange, Schema};
 use sql_syntax::{literal, parts};
 use sqlparser::ast::{BinaryOperator, Expr, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, Query, SetExpr};
 
@@ -28,6 +28,7 @@ pub(super) fn join_relations(
     qualifier: &str,
     extra: &[(ExtraColumn, ColumnType)],
     rows: &[Vec<Value>],
+    schema: &dyn Schema,
 ) -> Result<()> {
     let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("generated SQL is not SELECT")) };
     let mut start = table.columns.len();
@@ -38,7 +39,12 @@ pub(super) fn join_relations(
         let values = rows.iter().map(|row| row.get(range.clone())).collect::<Option<Vec<_>>>();
         let values = values.ok_or_else(|| Error::internal("a returned row lacks its extra columns"))?;
         let columns = group.iter().map(|(column, ty)| Column::new(&column.name, *ty, true)).collect();
-        select.from.push(literal_rows::relation(&Table { columns, ..table.clone() }, name, values.into_iter())?);
+        select.from.push(literal_rows::relation(
+            &Table { columns, ..table.clone() },
+            name,
+            values.into_iter(),
+            schema,
+        )?);
         equalities.push(binary(row_number(qualifier), BinaryOperator::Eq, row_number(name)));
     }
     select.selection = equalities.into_iter().reduce(|left, right| binary(left, BinaryOperator::And, right));
@@ -115,6 +121,7 @@ impl DmlExecution<'_> {
         let schema = self.cluster.schema();
         views::expand(&mut query, &*schema)?;
         nextval::stub_nextval(&mut query, &*schema)?;
+        let query = if schema.uses_binder() { views::with_limit_zero(&query)? } else { query };
         let types = self.engine.query(self.cluster, self.request(query)).await?.stored_types();
         let typed = extra.iter().zip(types).map(|(column, ty)| match ty {
             Some(ty) => Ok((column.clone(), ty)),

@@ -3,7 +3,7 @@
 use crate::dml::arbiter::Arbiter;
 use crate::dml::returning::Returning;
 use crate::dml::values::{GivenRow, ValuesLayout};
-use crate::dml::{ChangedKeys, ConflictUpdate, DmlExecution, Retries, WritePlan, target_types};
+use crate::dml::{ChangedKeys, ConflictUpdate, DmlExecution, Retries, WritePlan, inserted_value, target_types};
 use crate::names::NameResolver;
 use crate::params::substitute;
 use crate::program::variable_of_placeholder;
@@ -151,13 +151,19 @@ impl DmlExecution<'_> {
                 if insert.columns.is_none() {
                     columns.truncate(values.first().map_or(0, Vec::len));
                 }
-                self.values(&columns, values)?
+                self.values(&table, &columns, values, names.schema)?
             }
         };
         Ok(ResolvedInsert { table, columns, rows })
     }
 
-    fn values(&self, columns: &[usize], values: &[Vec<Option<Expr>>]) -> Result<InsertRows> {
+    fn values(
+        &self,
+        table: &Table,
+        columns: &[usize],
+        values: &[Vec<Option<Expr>>],
+        schema: &dyn Schema,
+    ) -> Result<InsertRows> {
         let width = values.first().map_or(0, Vec::len);
         if width != columns.len() {
             let message = format!("the rows have {width} values, but there are {} target columns", columns.len());
@@ -170,6 +176,9 @@ impl DmlExecution<'_> {
         }
         if let Some(constants) = constants(&rows, values, self.params) {
             return constants.map(InsertRows::Constant);
+        }
+        for (cell, column) in rows.iter_mut().flat_map(|row| row.iter_mut().zip(columns)) {
+            *cell = cell.take().map(|value| inserted_value(value, table.columns[*column].ty, schema));
         }
         ValuesLayout::new(rows).map(|(query, layout)| InsertRows::Query { query, layout: Some(layout) })
     }

@@ -1,11 +1,15 @@
 //! Turns rows in memory into a relation that the engine can query: a VALUES list cast to the table's column types.
 
 use crate::parse::template::parse_query_template;
+use model::types::TypeSpelling;
 use model::{Column, ColumnType, Error, Result, Table, Value};
+use postgres::types::Type;
+use sql_cluster::Schema;
 use sql_syntax::literal;
 use sql_syntax::parts::{quoted, quoted_text};
 pub(super) use sql_syntax::whole_rows::ROW_NUMBER_COLUMN;
 use sqlparser::ast::{Expr, Ident, SetExpr, TableFactor, TableWithJoins};
+use std::borrow::Cow;
 
 /// Builds a relation of this name from rows of a table, with an extra column for the row number. If there are no rows,
 /// it has one row of NULLs.
@@ -13,8 +17,9 @@ pub(super) fn relation<'r>(
     table: &Table,
     name: &str,
     rows: impl Iterator<Item = &'r [Value]>,
+    schema: &dyn Schema,
 ) -> Result<TableWithJoins> {
-    relation_of_columns(&table.columns.iter().collect::<Vec<_>>(), name, rows)
+    relation_of_columns(&table.columns.iter().collect::<Vec<_>>(), name, rows, schema)
 }
 
 /// Like `relation`, for rows that have only these columns.
@@ -22,11 +27,14 @@ pub(super) fn relation_of_columns<'r>(
     columns: &[&Column],
     name: &str,
     rows: impl Iterator<Item = &'r [Value]>,
+    schema: &dyn Schema,
 ) -> Result<TableWithJoins> {
+    let uses_binder = schema.uses_binder();
     let casts = columns.iter().enumerate().map(|(at, column)| {
         // The engine takes a cast of untyped NULLs to one of these types for a plain string.
         let as_text = if matches!(column.ty, ColumnType::Json | ColumnType::Uuid) { "::VARCHAR" } else { "" };
-        format!("CAST(\"v\".\"c{at}\"{as_text} AS {}) AS {}", sql_type(column.ty), quoted_text(&column.name))
+        let ty = if uses_binder { declared_sql_type(column) } else { sql_type(column.ty) };
+        format!("CAST(\"v\".\"c{at}\"{as_text} AS {ty}) AS {}", quoted_text(&column.name))
     });
     let casts: Vec<String> = casts.collect();
     let names: Vec<String> = (0..columns.len()).map(|at| format!("\"c{at}\"")).collect();
@@ -38,14 +46,19 @@ pub(super) fn relation_of_columns<'r>(
     );
     let mut query = parse_query_template(&text)?;
     let outer = only_from(&mut query.body)?;
-    literal::keep_element_types(subquery(outer)?);
+    if !uses_binder {
+        literal::keep_element_types(subquery(outer)?);
+    }
     let inner = only_from(&mut subquery(outer)?.body)?;
     let SetExpr::Values(values) = &mut *subquery(inner)?.body else { return Err(bad_template()) };
     let pattern = values.rows.pop().ok_or_else(bad_template)?;
     let mut push = |number: usize, row: &mut dyn Iterator<Item = &Value>| {
         let mut parens = pattern.clone();
         parens.content = std::iter::once(Value::Integer(number as i64)).map(|n| literal::expression(&n)).collect();
-        parens.content.extend(row.map(literal::cast_operand));
+        parens.content.extend(row.enumerate().map(|(at, value)| match columns.get(at) {
+            Some(column) if uses_binder => literal::cast_operand(&as_scanned(value, column)),
+            _ => literal::cast_operand(value),
+        }));
         values.rows.push(parens);
     };
     let mut count = 0;
@@ -75,6 +88,24 @@ fn subquery(from: &mut TableWithJoins) -> Result<&mut sqlparser::ast::Query> {
 
 fn bad_template() -> Error {
     Error::internal("generated SQL has an unexpected structure")
+}
+
+/// The type that the binder gives a column when it reads the table.
+pub(crate) fn declared_sql_type(column: &Column) -> String {
+    let (ty, modifier) = Type::of_declared(column);
+    if ty.is_user_defined() { column.ty.to_string() } else { ty.format(modifier) }
+}
+
+/// A scan removes the zeros with which a NUMERIC without a precision is stored.
+pub(crate) fn as_scanned<'v>(value: &'v Value, column: &Column) -> Cow<'v, Value> {
+    match value {
+        _ if !matches!(column.spelling, Some(TypeSpelling::Numeric)) => Cow::Borrowed(value),
+        Value::Decimal(decimal) => Cow::Owned(Value::Decimal(decimal.normalized())),
+        Value::Array(items) => {
+            Cow::Owned(Value::Array(items.iter().map(|item| as_scanned(item, column).into_owned()).collect()))
+        }
+        _ => Cow::Borrowed(value),
+    }
 }
 
 /// The engine's name for a type. Stored strings already fit their lengths, so only the length of CHAR matters, for

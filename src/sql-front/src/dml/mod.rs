@@ -50,6 +50,7 @@ pub(super) use defaults::{
 };
 pub use effects::{CallMark, Effects};
 pub(super) use insert::{InsertRows, arbiters, unconditional_insert_change};
+pub(super) use literal_rows::{as_scanned, declared_sql_type};
 pub(super) use parts::{ChangedKeys, PendingWrites};
 pub(super) use projection::RowFrame;
 pub(super) use retries::Retries;
@@ -60,14 +61,18 @@ pub(super) use whole_rows::{ConflictAction, EvaluatedInsert, LockedRows, TargetR
 
 use crate::cache::StatementCache;
 use crate::expand::{nextval, views};
+use crate::program::variable_of_placeholder;
 use crate::queries::{QueryEngine, QueryRequest, RowStream};
 use crate::statement::Statement;
 pub(crate) use crud::change::{coerce_to_column, null_violation};
-use model::{Code, ColumnType, Error, ExecutorChoice, Result, Table, Value};
+use model::{Code, ColumnType, Error, ExecutorChoice, Result, Table, Value, text};
+use postgres::datetime::is_date_or_time;
 use sql_cluster::result::{ResultColumn, RowSet};
 use sql_cluster::stop::StopFlag;
-use sql_cluster::{Cluster, FunctionCaller, RowChange};
+use sql_cluster::{Cluster, FunctionCaller, RowChange, Schema};
 use sql_syntax::literal;
+use sql_syntax::stored_value::{declared_type, stored_as};
+use sql_syntax::time_zone::assignment_in_dialect;
 use sqlparser::ast::{Expr, Query};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -270,6 +275,25 @@ pub(super) fn parse_timestamptz_columns(row: &mut [Value], columns: &[ResultColu
 
 pub(super) fn wrong_width_error(found: usize, needed: usize) -> Error {
     Error::new(Code::InvalidStatement, format!("the query has {found} columns, but {needed} are needed"))
+}
+
+/// Returns the expression that a query selects for a value of SET.
+fn assigned_value(value: Expr, ty: ColumnType, schema: &dyn Schema) -> Expr {
+    if !schema.uses_binder() {
+        return assignment_in_dialect(value, ty, schema.dialect());
+    }
+    // The storage converts a literal by itself, unless that depends on the session.
+    let is_literal = literal::constant_value(&value).is_some() || variable_of_placeholder(&value).is_some();
+    let needs_session = is_date_or_time(ty) || text::is_text(ty) && !schema.time_zone().is_utc();
+    if is_literal && !needs_session { value } else { stored_as(value, declared_type(ty, None)) }
+}
+
+/// Returns the expression that a query selects for a value of INSERT.
+pub(super) fn inserted_value(value: Expr, ty: ColumnType, schema: &dyn Schema) -> Expr {
+    match schema.uses_binder() && literal::constant_value(&value).is_none() {
+        true => stored_as(value, declared_type(ty, None)),
+        false => value,
+    }
 }
 
 /// The constant default of a column as an expression. NULL stands in for a computed default.

@@ -11,6 +11,7 @@ use crate::expand::views;
 use crate::params::substitute;
 use crate::statement::returning::ExtraColumn;
 use model::{Code, ColumnType, Error, Result, Table, Value};
+use sql_cluster::Schema;
 use sql_cluster::result::{ResultColumn, ResultColumns, RowSet};
 use sql_syntax::fold_case;
 use sql_syntax::interpreted::expanded_row;
@@ -136,7 +137,7 @@ impl Returning {
     }
 
     /// Builds the query that computes the list for these rows.
-    pub fn query(&self, rows: &[Vec<Value>]) -> Result<Box<Query>> {
+    pub fn query(&self, rows: &[Vec<Value>], schema: &dyn Schema) -> Result<Box<Query>> {
         let item = |output: &Output| match output {
             Output::Column { at, .. } => {
                 SelectItem::UnnamedExpr(column(&self.qualifier, &self.table.columns[*at].name))
@@ -144,10 +145,10 @@ impl Returning {
             Output::Computed(item) => (**item).clone(),
         };
         let own = rows.iter().map(|row| &row[..row.len().min(self.table.columns.len())]);
-        let relation = literal_rows::relation(&self.table, &self.qualifier, own)?;
+        let relation = literal_rows::relation(&self.table, &self.qualifier, own, schema)?;
         let mut query = Box::new(select(self.outputs.iter().map(item).collect(), vec![relation], None));
         if !self.supplied.is_empty() {
-            join_relations(&mut query, &self.table, &self.qualifier, &self.supplied, rows)?;
+            join_relations(&mut query, &self.table, &self.qualifier, &self.supplied, rows, schema)?;
         }
         Ok(query)
     }
@@ -204,7 +205,7 @@ impl DmlExecution<'_> {
     }
 
     async fn compute_returned(&self, returning: &Returning, rows: &[Vec<Value>], set: &mut RowSet) -> Result<()> {
-        let mut query = returning.query(rows)?;
+        let mut query = returning.query(rows, &*self.cluster.schema())?;
         if rows.is_empty() {
             // No function may be called for the row of NULLs that the query then has.
             query = views::with_limit_zero(&query)?;

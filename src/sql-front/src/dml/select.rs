@@ -4,7 +4,8 @@ use crate::dml::defaults::check_assigned;
 use crate::dml::moved::rekey_if_key_changed;
 use crate::dml::returning::Returning;
 use crate::dml::{
-    Attempts, ChangedKeys, DmlExecution, TargetTypes, WritePlan, coerce_to_column, default_expression, target_types,
+    Attempts, ChangedKeys, DmlExecution, TargetTypes, WritePlan, assigned_value, coerce_to_column, default_expression,
+    target_types,
 };
 use crate::expand::views;
 use crate::locking::table_references;
@@ -19,7 +20,6 @@ use sql_cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use sql_syntax::Name;
 use sql_syntax::fold_case;
 use sql_syntax::parts::{self, quoted};
-use sql_syntax::time_zone::assignment_in_dialect;
 use sql_syntax::walk;
 use sqlparser::ast::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem, SetExpr, TableFactor,
@@ -200,7 +200,7 @@ impl DmlExecution<'_> {
         let selection = parts.selection.map(bound);
         let values = parts.assignments.iter().zip(&set).map(|((_, value), column)| match value {
             None => default_expression(&table, *column),
-            Some(value) => assignment_in_dialect(bound(value), table.columns[*column].ty, schema.dialect()),
+            Some(value) => assigned_value(bound(value), table.columns[*column].ty, schema),
         });
         let values: Vec<Expr> = values.collect();
         let qualifier = parts.alias.unwrap_or(parts.table);

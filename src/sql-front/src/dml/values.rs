@@ -8,6 +8,7 @@ use crate::dml::TargetTypes;
 use crate::parse::template::parse_query_template;
 use model::{ColumnType, Error, Result, Value};
 use sql_syntax::literal;
+use sql_syntax::stored_value::unmarked;
 use sql_syntax::types::column_type;
 use sqlparser::ast::{Expr, Query, SetExpr};
 use std::mem::{Discriminant, discriminant};
@@ -33,6 +34,7 @@ enum CellKind {
 
 impl CellKind {
     fn of(cell: &Expr) -> Self {
+        let cell = unmarked(cell);
         match (cell, literal::constant_value(cell)) {
             (_, Some(Ok(value))) => Self::Literal(discriminant(&value)),
             (Expr::Array(array), _) => {

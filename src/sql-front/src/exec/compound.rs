@@ -13,7 +13,7 @@ use crate::statement::compound::Definitions;
 use crate::statement::{Compound, Statement};
 use crate::triggered::fires_triggers;
 use model::{Code, Error, PrivilegeTarget, Result, TableId};
-use postgres::types::Type;
+use postgres::types::{NO_MODIFIER, Type};
 use sql_cluster::Schema;
 use sql_cluster::result::{RowSet, StatementResult};
 use sqlparser::ast::Query;
@@ -63,7 +63,7 @@ impl Execution<'_> {
         let action_count = compound.parts.iter().filter(|part| part.alias.is_none() && part.is_change()).count();
         for at in (0..compound.parts.len()).filter(|at| !order.contains(at)) {
             if let Statement::Query(query) = definitions.statement(at)? {
-                self.executor.engine.resolve(&*schema, &mut *self.bind_for_explain(&query, &*schema)?)?;
+                self.executor.engine.check_names(&*schema, &mut *self.bind_for_explain(&query, &*schema)?)?;
             }
             if let Statement::Query(conditions) = &compound.parts[at].statement
                 && compound.is_condition(at)
@@ -161,18 +161,31 @@ impl Execution<'_> {
                 encoded.clear();
             }
         }
-        let stored = stream.stored_types();
-        let planned = if stored.contains(&None) { engine.fields(&self.cluster.schema(), &query)? } else { Vec::new() };
+        let (stored, schema) = (stream.stored_types(), self.cluster.schema());
+        let needs_fields = stored.contains(&None) || schema.uses_binder();
+        let planned = if needs_fields { engine.fields(&schema, &query)? } else { Vec::new() };
         let mut columns = Vec::with_capacity(stored.len());
         for (at, (column, stored)) in stream.columns().iter().zip(stored).enumerate() {
             let ty = match (stored, planned.get(at).map(|field| field.ty)) {
+                // Records travel as text, and only the stored type has the name of an enum.
+                (_, Some(ty))
+                    if schema.uses_binder()
+                        && ty.info().is_some_and(|it| it.category != 'P')
+                        && ty != Type::RECORD_ARRAY =>
+                {
+                    ty.format(if matches!(ty, Type::INTERVAL | Type::NUMERIC) {
+                        NO_MODIFIER
+                    } else {
+                        planned[at].modifier
+                    })
+                }
                 (Some(ty), _) => rows.digits[at].adjust(ty).to_string(),
                 (None, Some(ty)) if ty != Type::UNKNOWN => ty.format(-1),
                 (None, _) => Type::TEXT.to_string(),
             };
             columns.push((column.name.clone(), ty));
         }
-        rows.into_query(&columns)
+        rows.into_query(&columns, &*schema)
     }
 
     /// Returns the plans of the main statement and of each change, in their order. A RETURNING has no rows in them.

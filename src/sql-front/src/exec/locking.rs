@@ -140,7 +140,11 @@ impl Execution<'_> {
                     calls.check_recheck_is_possible()?;
                     let mut recheck = query.with_limit(None);
                     for (target, rows) in query.targets.iter().zip(&rows) {
-                        replace_table(&mut recheck, &target.qualifier, literal_table(&target.table, &[], rows)?)?;
+                        replace_table(
+                            &mut recheck,
+                            &target.qualifier,
+                            literal_table(&target.table, &[], rows, &*self.cluster.schema())?,
+                        )?;
                     }
                     locking.on_rechecked(&self.rows_of(&recheck).await?.0)?
                 }

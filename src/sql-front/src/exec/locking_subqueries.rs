@@ -42,7 +42,10 @@ impl Execution<'_> {
                     }
                 } else {
                     let (rows, types) = Box::pin(self.run_alone(&found, found.query.clone())).await?;
-                    walk_whole_statement(&mut statement, &mut ReplaceWithRows::new(found.query, &rows, &types)?)?;
+                    walk_whole_statement(
+                        &mut statement,
+                        &mut ReplaceWithRows::new(found.query, &rows, &types, self.cluster.schema().uses_binder())?,
+                    )?;
                 }
             }
             if let Statement::Query(query) = &mut statement {
@@ -99,7 +102,8 @@ impl Execution<'_> {
             *self.materialize(&found.standalone(lateral.outer_query(&conditions))?.0, None, &mut 0).await?;
         let keys_query = lateral.keys_query(outer_rows.clone());
         let (keys, key_types) = self.collect_rows(self.bind_query(&keys_query).await?).await?;
-        let (keys, nulls) = ReplaceWithRows::new(keys_query, &keys, &key_types)?.into_literals()?;
+        let (keys, nulls) = ReplaceWithRows::new(keys_query, &keys, &key_types, self.cluster.schema().uses_binder())?
+            .into_literals()?;
         let (mut all, types) = self.run_alone(found, *with_limit_zero(&lateral.subquery_for(&nulls)?)?).await?;
         for key in keys {
             self.check_interrupts().await?;
@@ -108,7 +112,10 @@ impl Execution<'_> {
             all.count += set.count;
         }
         let mut locked_rows = lateral.subquery.clone();
-        walk::change(&mut locked_rows, &mut ReplaceWithRows::new(lateral.subquery.clone(), &all, &types)?)?;
+        walk::change(
+            &mut locked_rows,
+            &mut ReplaceWithRows::new(lateral.subquery.clone(), &all, &types, self.cluster.schema().uses_binder())?,
+        )?;
         lateral.with_rows(outer_rows, locked_rows, &all.columns)
     }
 
@@ -116,7 +123,7 @@ impl Execution<'_> {
     /// that it rejects.
     fn filters_outer_rows(&self, found: &LockingSubquery, lateral: &LockingLateral, condition: &Expr) -> Result<bool> {
         let (schema, query) = (self.cluster.schema(), found.standalone(lateral.outer_query(&[condition]))?.0);
-        self.executor.engine.resolve(&*schema, &mut *self.bind_for_explain(&query, &*schema)?)?;
+        self.executor.engine.check_names(&*schema, &mut *self.bind_for_explain(&query, &*schema)?)?;
         Ok(!self.is_nondeterministic(&select(Vec::new(), Vec::new(), Some(condition.clone())))?)
     }
 }

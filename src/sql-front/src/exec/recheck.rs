@@ -12,7 +12,9 @@
 use super::Execution;
 use super::compound::tables_of;
 use super::row_arrays::RowArrays;
-use crate::dml::{DmlExecution, DmlResult, Retries, RowByRow, RowCheck, TargetRowsQuery};
+use crate::dml::{
+    DmlExecution, DmlResult, Retries, RowByRow, RowCheck, TargetRowsQuery, as_scanned, declared_sql_type,
+};
 use crate::names::Relation;
 use crate::statement::Statement;
 use crate::triggered::fires_triggers;
@@ -129,7 +131,7 @@ impl Execution<'_> {
             let (alone, schema) =
                 (parts::attach_with(Box::new(subquery.clone()), with.cloned()), self.cluster.schema());
             let is_correlated =
-                self.executor.engine.resolve(&*schema, &mut *self.bind_for_explain(&alone, &*schema)?).is_err();
+                self.executor.engine.check_names(&*schema, &mut *self.bind_for_explain(&alone, &*schema)?).is_err();
             if !is_correlated {
                 *subquery = *self.materialize(&alone, None, bytes).await?;
             }
@@ -147,7 +149,11 @@ pub(super) async fn recheck_rows(
     let mut rows = Vec::new();
     for chunk in newest.chunks(CHUNK_ROWS) {
         let mut query = target.query.clone();
-        replace_table(&mut query, &target.qualifier, literal_table(&target.table, &target.columns.read, chunk)?)?;
+        replace_table(
+            &mut query,
+            &target.qualifier,
+            literal_table(&target.table, &target.columns.read, chunk, &*dml.cluster.schema())?,
+        )?;
         rows.extend(dml.target_rows(target, query, None).await?);
     }
     Ok(rows)
@@ -167,20 +173,32 @@ fn wrap_view(factor: &mut TableFactor, schema: &dyn Schema) {
 /// Builds a query that returns these rows of a table, with its visible columns, its primary key and those in `more`.
 ///
 /// Errors: `LimitExceeded`.
-pub(super) fn literal_table(table: &Table, more: &[usize], rows: &[Vec<Value>]) -> Result<Box<Query>> {
+pub(super) fn literal_table(
+    table: &Table,
+    more: &[usize],
+    rows: &[Vec<Value>],
+    schema: &dyn Schema,
+) -> Result<Box<Query>> {
     let mut positions: Vec<usize> = table.visible_positions().collect();
     positions.extend(table.primary_key.iter().chain(more).filter(|at| table.columns[**at].hidden));
     let (mut bytes, mut encoded) = (0, Vec::new());
     let mut arrays = RowArrays::new(positions.len(), &mut bytes);
+    let uses_binder = schema.uses_binder();
     for row in rows {
         encoded.clear();
-        Value::Array(positions.iter().map(|at| row[*at].clone()).collect()).write_result(&mut encoded);
+        let value = |at: &usize| match uses_binder {
+            true => as_scanned(&row[*at], &table.columns[*at]).into_owned(),
+            false => row[*at].clone(),
+        };
+        Value::Array(positions.iter().map(value).collect()).write_result(&mut encoded);
         arrays.extend(&encoded, 1)?;
     }
     // The engine reads an unsigned column as a bigint.
     let as_read = |ty| if ty == ColumnType::Unsigned { ColumnType::BigInt } else { ty };
-    let columns = positions.iter().map(|at| &table.columns[*at]);
-    arrays.into_query(&columns.map(|column| (column.name.clone(), as_read(column.ty).to_string())).collect::<Vec<_>>())
+    let columns = positions.iter().map(|at| &table.columns[*at]).map(|column| {
+        (column.name.clone(), if uses_binder { declared_sql_type(column) } else { as_read(column.ty).to_string() })
+    });
+    arrays.into_query(&columns.collect::<Vec<_>>(), schema)
 }
 
 /// Puts a subquery in place of the table that a query's own FROM clause calls `qualifier`.

@@ -7,6 +7,7 @@ use crate::params::substitute;
 use crate::parse::template::parse_query_template;
 use model::msgpack::Reader;
 use model::{Code, Error, Result, Value};
+use sql_cluster::Schema;
 use sql_syntax::literal::{self, double_text};
 use sql_syntax::parts::quoted_text;
 use sqlparser::ast::Query;
@@ -55,7 +56,7 @@ impl<'b> RowArrays<'b> {
     }
 
     /// Builds the query, given the name and the SQL type of each column.
-    pub fn into_query(self, columns: &[(String, String)]) -> Result<Box<Query>> {
+    pub fn into_query(self, columns: &[(String, String)], schema: &dyn Schema) -> Result<Box<Query>> {
         let (mut casts, mut arrays, mut literals) = (Vec::new(), Vec::new(), Vec::new());
         for (at, ((name, ty), (elements, dimensions))) in columns.iter().zip(self.columns).enumerate() {
             // The name of an array type has only the first dimension.
@@ -67,7 +68,9 @@ impl<'b> RowArrays<'b> {
         let mut query =
             parse_query_template(&format!("SELECT {} FROM (SELECT {}) AS v", casts.join(", "), arrays.join(", ")))?;
         substitute(&mut query, &literals);
-        literal::keep_element_types(&mut query);
+        if !schema.uses_binder() {
+            literal::keep_element_types(&mut query);
+        }
         Ok(query)
     }
 }

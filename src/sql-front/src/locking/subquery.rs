@@ -46,11 +46,12 @@ pub(crate) struct ReplaceWithRows<'s> {
     nulls: Vec<Expr>,
     /// For each column whose literals are strings that stand for another type, that type.
     casts: Vec<Option<ColumnType>>,
+    uses_binder: bool,
 }
 
 impl<'s> ReplaceWithRows<'s> {
     /// `types` has the stored type of each column.
-    pub fn new(query: Query, set: &'s RowSet, types: &[Option<ColumnType>]) -> Result<Self> {
+    pub fn new(query: Query, set: &'s RowSet, types: &[Option<ColumnType>], uses_binder: bool) -> Result<Self> {
         let (mut nulls, mut casts) = (Vec::new(), Vec::new());
         for (column, stored) in set.columns.iter().zip(types) {
             let cast = stored.filter(|ty| needs_cast(*ty) && column.ty != ResultType::Array(None));
@@ -62,13 +63,20 @@ impl<'s> ReplaceWithRows<'s> {
             reader.array_len()?;
             nulls.iter().map(|null| Ok(typed(&reader.value()?, null))).collect()
         };
-        Ok(Self { query: Some(query), set, rows: (0..set.count).map(row).collect::<Result<_>>()?, nulls, casts })
+        Ok(Self {
+            query: Some(query),
+            set,
+            rows: (0..set.count).map(row).collect::<Result<_>>()?,
+            nulls,
+            casts,
+            uses_binder,
+        })
     }
 
     /// Returns the rows as expressions of their types, and a row of NULLs.
     pub fn into_literals(self) -> Result<(Vec<Vec<Expr>>, Vec<Expr>)> {
         let typed = |row: Vec<Expr>| -> Result<Vec<Expr>> {
-            row.into_iter().zip(&self.casts).map(|(value, ty)| cast_to(value, *ty)).collect()
+            row.into_iter().zip(&self.casts).map(|(value, ty)| cast_to(value, *ty, self.uses_binder)).collect()
         };
         Ok((self.rows.into_iter().map(typed).collect::<Result<_>>()?, typed(self.nulls)?))
     }
@@ -84,11 +92,13 @@ fn needs_cast(ty: ColumnType) -> bool {
         || matches!(ty.element(), Some(ColumnType::Json | ColumnType::Jsonb | ColumnType::Uuid))
 }
 
-fn cast_to(value: Expr, ty: Option<ColumnType>) -> Result<Expr> {
+fn cast_to(value: Expr, ty: Option<ColumnType>, uses_binder: bool) -> Result<Expr> {
     let Some(ty) = ty else { return Ok(value) };
     let (expr, data_type) = (Box::new(value), data_type_of(ty)?);
     let mut cast = Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
-    literal::keep_element_type(&mut cast);
+    if !uses_binder {
+        literal::keep_element_type(&mut cast);
+    }
     Ok(cast)
 }
 
@@ -127,12 +137,12 @@ impl RewritingVisitor for ReplaceWithRows<'_> {
         match expr {
             _ if self.nulls.len() != 1 => {}
             Expr::Subquery(query) if self.rows.len() <= 1 && self.take_if_same(query) => {
-                *expr = cast_to(self.rows.first().unwrap_or(&self.nulls)[0].clone(), self.casts[0])?;
+                *expr = cast_to(self.rows.first().unwrap_or(&self.nulls)[0].clone(), self.casts[0], self.uses_binder)?;
             }
             Expr::InSubquery { expr: left, subquery, negated }
                 if !self.rows.is_empty() && self.take_if_same(subquery) =>
             {
-                let list = self.rows.concat().into_iter().map(|value| cast_to(value, self.casts[0]));
+                let list = self.rows.concat().into_iter().map(|value| cast_to(value, self.casts[0], self.uses_binder));
                 *expr = Expr::InList { expr: left.clone(), list: list.collect::<Result<_>>()?, negated: *negated };
             }
             _ => {}
@@ -151,7 +161,7 @@ impl RewritingVisitor for ReplaceWithRows<'_> {
         let SetExpr::Select(select) = &mut *query.body else { return Err(unexpected()) };
         select.projection.clear();
         for ((name, ty), column) in names.iter().zip(&self.casts).zip(self.set.columns.iter()) {
-            let expr = cast_to(Expr::Identifier(quoted(name)), *ty)?;
+            let expr = cast_to(Expr::Identifier(quoted(name)), *ty, self.uses_binder)?;
             select.projection.push(SelectItem::ExprWithAlias { expr, alias: quoted(&column.name) });
         }
         let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation) else {

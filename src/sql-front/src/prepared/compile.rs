@@ -191,7 +191,7 @@ impl Compiler<'_> {
         if let Some(columns) = returning.plain_columns() {
             return Ok(Returning { columns, positions, computed: None });
         }
-        let (computed, columns) = self.projection(returning.query(&[])?)?;
+        let (computed, columns) = self.projection(returning.query(&[], &**self.schema)?)?;
         Ok(Returning { columns: returning.result_columns(&columns), positions, computed: Some(computed) })
     }
 
@@ -248,7 +248,10 @@ impl Compiler<'_> {
                 return Ok(Cell::Argument(argument));
             }
             literal::constant_value(&expr).map(|value| value.map(Cell::Constant)).unwrap_or_else(|| {
-                computed.push(expr);
+                computed.push(match target {
+                    Some(ty) => dml::inserted_value(expr, *ty, &**self.schema),
+                    None => expr,
+                });
                 computed_targets.push(*target);
                 Ok(Cell::Computed(computed.len() - 1))
             })
@@ -276,7 +279,7 @@ impl Compiler<'_> {
                 if !update.defaults.is_empty() {
                     return Err(unsupported("it assigns a computed default"));
                 }
-                let (values, _) = self.projection(update.projection_query(table, qualifier)?)?;
+                let (values, _) = self.projection(update.projection_query(table, qualifier, &**self.schema)?)?;
                 let lookup = KeyLookup::new(table, &arbiter.columns)?;
                 Conflicts::Update(Box::new(Update {
                     arbiter: arbiter.clone(),

@@ -170,6 +170,12 @@ impl<'q> Lowering<'q> {
             Relation::Source(Source::Derived(_), ids) => {
                 let slots = self.new_slots(ids.len());
                 self.name_slots(ids, &slots);
+                // The input row is a stored one.
+                for id in ids {
+                    let ty = &self.query.columns[id.0].ty;
+                    let is_padded = *ty.element().unwrap_or(ty) == Type::NUMERIC;
+                    self.columns.entry(*id).and_modify(|column| column.is_padded = is_padded);
+                }
                 Ok(())
             }
             Relation::Join { left, right, condition: None, .. } => {
@@ -188,7 +194,8 @@ impl<'q> Lowering<'q> {
             {
                 return Ok((LightExpr::Slot(slot), None));
             }
-            Ok((self.value(&output.value)?.expr, output.value.ty.column_type()))
+            let ty = output.value.ty.column_type().ok_or_else(|| unsupported("a column has a type of the catalog"))?;
+            Ok((self.value(&output.value)?.expr, Some(ty)))
         };
         query.query.outputs.iter().map(output).collect()
     }

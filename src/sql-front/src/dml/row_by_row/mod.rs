@@ -26,7 +26,6 @@ use inputs::{INPUTS_RELATION, input_name, take_late_items};
 use model::{Column, ColumnType, Result, Table, Value};
 use readers::Readers;
 use sql_cluster::{RowVersions, Schema};
-use sql_syntax::time_zone::assignment_in_dialect;
 use sql_syntax::{PUBLIC_SCHEMA, literal, parts};
 use sqlparser::ast::{Expr, Query, SelectItem, TableWithJoins};
 
@@ -230,7 +229,12 @@ impl DmlExecution<'_> {
         let (late, mut from) = (split.values_of(at), Vec::new());
         if !inputs.columns.is_empty() {
             let (columns, own) = (Vec::from_iter(&inputs.columns), inputs.rows.get(at).map(Vec::as_slice));
-            from.push(literal_rows::relation_of_columns(&columns, INPUTS_RELATION, own.into_iter())?);
+            from.push(literal_rows::relation_of_columns(
+                &columns,
+                INPUTS_RELATION,
+                own.into_iter(),
+                &*self.cluster.schema(),
+            )?);
         }
         let columns: Vec<usize> = late.iter().map(|(place, _)| insert.columns[*place]).collect();
         let values = late.iter().map(|(_, value)| self.bound(value)).collect();
@@ -252,10 +256,10 @@ impl DmlExecution<'_> {
     ) -> Result<()> {
         let (table, late, set) = (&target.table, split.values_of(0), target.columns.set.as_deref().unwrap_or_default());
         let old = row.as_ref().and_then(|row| row.old.as_deref());
-        let from = vec![literal_rows::relation(table, &target.qualifier, old.into_iter())?];
+        let from = vec![literal_rows::relation(table, &target.qualifier, old.into_iter(), &*self.cluster.schema())?];
         let (columns, schema) = (Vec::from_iter(late.iter().map(|(place, _)| set[*place])), self.cluster.schema());
         let assigned = |((_, value), column): (&LateValue, &usize)| {
-            assignment_in_dialect(self.bound(value), table.columns[*column].ty, schema.dialect())
+            crate::dml::assigned_value(self.bound(value), table.columns[*column].ty, &*schema)
         };
         let values = late.iter().zip(&columns).map(assigned).collect();
         let values = self.compute_late(values, from, table, &columns, row.is_some()).await?;

@@ -77,6 +77,15 @@ impl QueryEngine for MockEngine {
         Err(unsupported("the engine is a mock"))
     }
 
+    fn describe(
+        &self,
+        _: &dyn Schema,
+        _: &Query,
+        _: &mut [postgres::types::Type],
+    ) -> Result<Vec<postgres::types::Field>> {
+        Err(unsupported("the engine is a mock"))
+    }
+
     fn check_view(&self, _: &Arc<dyn Schema>, _: &Query) -> Result<()> {
         Ok(())
     }

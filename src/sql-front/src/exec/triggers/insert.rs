@@ -138,7 +138,8 @@ impl Firing<'_> {
             return Ok(existing.iter().zip(proposed).map(|(old, row)| old.is_some().then(|| row.clone())).collect());
         };
         if self.has_written() && existing.iter().any(Option::is_some) {
-            self.check_reads_unwritten(&Statement::Query(update.projection_query(table, qualifier)?))?;
+            let query = update.projection_query(table, qualifier, &*self.execution.cluster.schema())?;
+            self.check_reads_unwritten(&Statement::Query(query))?;
         }
         upsert.dml.conflict_updates(table, qualifier, update, existing, proposed).await
     }

@@ -126,7 +126,7 @@ impl Firing<'_> {
     /// Errors: `Unsupported` if the list reads a table that the statement has written to.
     fn take_returned(&mut self, returning: &Returning) -> Result<ReturnedRows> {
         if self.has_written() && returning.plain_columns().is_none() {
-            self.check_reads_unwritten(&Statement::Query(returning.query(&[])?))?;
+            self.check_reads_unwritten(&Statement::Query(returning.query(&[], &*self.execution.cluster.schema())?))?;
         }
         Ok(self.returned.take().unwrap_or_default())
     }

@@ -99,6 +99,6 @@ impl<'a> Interpreter<'a> {
         }
         let cast_type = |ty: ColumnType| if ty == ColumnType::Unsigned { ColumnType::BigInt } else { ty };
         let columns: Vec<_> = ty.iter().map(|field| (field.name.clone(), cast_type(field.ty.ty).to_string())).collect();
-        arrays.into_query(&columns).map(Some)
+        arrays.into_query(&columns, &*self.schema()).map(Some)
     }
 }

@@ -1,0 +1,64 @@
+//! Describes a query to a client: the types of its parameters, and its columns with the stored ones that they repeat.
+
+use crate::Binder;
+use crate::relation::{Query, Relation, Source, Step};
+use model::Result;
+use scalar::{ColumnId, Expr, Field, Operation, Type};
+use sqlparser::ast;
+
+pub struct QueryDescription {
+    /// `Type::UNKNOWN` for a parameter to which the query gives no type.
+    pub parameters: Vec<Type>,
+    pub columns: Vec<DescribedColumn>,
+}
+
+pub struct DescribedColumn {
+    pub field: Field,
+    /// The names of a table or a view and of its column, if the value is just that column.
+    pub origin: Option<(String, String)>,
+}
+
+impl<'a> Binder<'a> {
+    /// Unlike `bind_query`, it accepts parameters without a type, because the query may be one part of a statement.
+    ///
+    /// Errors: as `bind_query`.
+    pub fn describe(mut self, query: &'a ast::Query) -> Result<QueryDescription> {
+        let query = self.query_or_write(query)?;
+        let columns = query.fields().into_iter().zip(&query.outputs);
+        let columns = columns
+            .map(|(field, output)| DescribedColumn { field, origin: self.origin(&query, &output.value) })
+            .collect();
+        Ok(QueryDescription { parameters: self.parameters, columns })
+    }
+
+    /// Follows an output through subqueries in FROM and WITH queries.
+    fn origin<'q>(&'q self, mut query: &'q Query, mut value: &'q Expr) -> Option<(String, String)> {
+        loop {
+            model::budget::checkpoint();
+            let Operation::Column(id) = value.operation else { return None };
+            for used in &self.table_uses {
+                if let Some(position) = used.columns.iter().position(|column| *column == id) {
+                    let table = &used.needs.table;
+                    return Some((table.name.clone(), table.columns.get(position)?.name.clone()));
+                }
+            }
+            let (source, position) = source_of(&query.relation, id)?;
+            query = match source {
+                Source::Derived(inner) => inner,
+                Source::With(at) => &self.with_queries.get(*at)?.as_ref().filter(|it| it.recursion.is_none())?.query,
+                _ => return None,
+            };
+            value = &query.outputs.get(position)?.value;
+        }
+    }
+}
+
+/// Returns the source that has a column, and its position there.
+fn source_of(relation: &Relation, id: ColumnId) -> Option<(&Source, usize)> {
+    match relation {
+        Relation::OneRow | Relation::Step(_, Step::Write(_)) => None,
+        Relation::Source(source, ids) => Some((source, ids.iter().position(|column| *column == id)?)),
+        Relation::Join { left, right, .. } => source_of(left, id).or_else(|| source_of(right, id)),
+        Relation::Step(input, _) => source_of(input, id),
+    }
+}

@@ -1,0 +1,77 @@
+//! Describes a query in the terms of PostgreSQL's protocol, which has OIDs for types and tables.
+
+use crate::catalog::SchemaCatalog;
+use binder::Binder;
+use model::Result;
+use model::types::TypeSpelling;
+use model::user_type::UserType;
+use postgres::oids;
+use postgres::types::{Field, NO_MODIFIER};
+use scalar::{Base, Modifier, Type};
+use sql_cluster::Schema;
+use sqlparser::ast::Query;
+
+/// PostgreSQL adds the size of a value's header to the modifiers of strings and numbers.
+const HEADER_BYTES: i32 = 4;
+/// The modifier of an interval with all its units has these bits beside the precision.
+const ALL_UNITS: i32 = 0x7fff << 16;
+/// The bits that hold the scale of a NUMERIC, which may be negative.
+const SCALE_BITS: i32 = 0x7ff;
+
+/// See `Planner::describe`.
+pub fn describe(catalog: &SchemaCatalog<'_>, query: &Query, parameters: &mut [Base]) -> Result<Vec<Field>> {
+    let declared = parameters.iter().map(|ty| type_of_oid(*ty, catalog.schema)).collect();
+    let described = Binder::new(catalog, catalog.style, declared).describe(query)?;
+    for (known, inferred) in parameters.iter_mut().zip(&described.parameters) {
+        if *known == Base::UNKNOWN {
+            *known = inferred.base();
+        }
+    }
+    let fields = described.columns.into_iter().map(|column| {
+        let ty = &column.field.ty;
+        let field = Field { modifier: modifier(ty), ..Field::new(column.field.name, ty.base()) };
+        match column.origin {
+            Some((table, name)) => with_source(field, &table, &name, catalog.schema),
+            None => field,
+        }
+    });
+    Ok(fields.collect())
+}
+
+/// A parameter of a type that does not exist here is read as a literal.
+fn type_of_oid(oid: Base, schema: &dyn Schema) -> Type {
+    if !oid.is_user_defined() {
+        return if oid.info().is_some() { oid.into() } else { Type::UNKNOWN };
+    }
+    let element = match schema.catalog().and_then(|catalog| schema.user_type(catalog.user_type_name(oid)?)) {
+        Some(UserType::Enum(definition)) => Type::Enum(definition.intern()),
+        Some(UserType::Domain(domain)) => Type::of_column(domain.ty, domain.spelling).without_modifier(),
+        None => return Type::UNKNOWN,
+    };
+    if oid.is_enum() { element } else { element.array() }
+}
+
+fn modifier(ty: &Type) -> i32 {
+    match (ty.element().unwrap_or(ty).base(), ty.modifier()) {
+        (_, Modifier::None | Modifier::LastUnit(_)) => NO_MODIFIER,
+        (Base::BIT | Base::VARBIT, Modifier::Length(length)) => 0_i32.saturating_add_unsigned(length),
+        (_, Modifier::Length(length)) => HEADER_BYTES.saturating_add_unsigned(length),
+        (_, Modifier::Decimal { precision, scale }) => {
+            (i32::from(precision) << 16 | i32::from(scale) & SCALE_BITS) + HEADER_BYTES
+        }
+        (Base::INTERVAL, Modifier::Precision(digits)) => ALL_UNITS | i32::from(digits),
+        (_, Modifier::Precision(digits)) => digits.into(),
+    }
+}
+
+/// Point statements and RETURNING send a stored value as it is, so only such a column can be padded.
+fn with_source(field: Field, table: &str, column: &str, schema: &dyn Schema) -> Field {
+    let Some(table) = schema.table(table) else { return field };
+    let Some(position) = table.column_position(column) else { return field };
+    let number = oids::numbered_columns(&table).position(|known| known == position);
+    Field {
+        source: number.map(|index| (oids::of_table(&table), index as i16 + 1)),
+        is_padded: matches!(table.columns[position].spelling, Some(TypeSpelling::Numeric)),
+        ..field
+    }
+}

@@ -3,10 +3,15 @@
 use crate::{Base, Type};
 use model::{Result, Value};
 
+/// Whether the elements are records or vectors. Such an array has one dimension.
+pub fn has_lists_as_elements(ty: &Type) -> bool {
+    matches!(ty.base(), Base::RECORD_ARRAY | Base::INT2VECTOR_ARRAY | Base::OIDVECTOR_ARRAY)
+}
+
 /// The items of the next dimension; None for an element.
 pub fn subarray<'a>(item: &'a Value, ty: &Type) -> Option<&'a [Value]> {
     match item {
-        Value::Array(items) if ty.base() != Base::RECORD_ARRAY => Some(items),
+        Value::Array(items) if !has_lists_as_elements(ty) => Some(items),
         _ => None,
     }
 }

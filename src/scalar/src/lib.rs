@@ -14,6 +14,7 @@ mod functions;
 pub mod hash;
 pub mod jsonpath;
 pub mod numeric;
+pub mod object_names;
 pub mod order;
 pub mod posix;
 pub mod quoting;

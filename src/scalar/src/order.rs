@@ -61,6 +61,11 @@ fn compare_lists(a: &[Value], b: &[Value], ty: &Type) -> Result<Ordering> {
     if let Type::Record(fields) = ty {
         return first_difference(a.iter().zip(b).zip(&**fields).map(|((a, b), field)| compare(a, b, &field.ty)));
     }
+    if ty.base().is_vector() {
+        // Of two `oidvector`s the shorter one comes first.
+        let by_length = if ty.base() == Base::OIDVECTOR { a.len().cmp(&b.len()) } else { Ordering::Equal };
+        return Ok(by_length.then(compare_lists(a, b, &Type::INT8.array())?));
+    }
     let element = ty.element().ok_or_else(type_mismatch)?;
     let pairs = array::elements(a, ty).zip(array::elements(b, ty));
     let shape = |items| {

@@ -52,6 +52,10 @@ pub fn write(value: &Value, ty: &Type, out: &mut Vec<u8>) -> Result<()> {
             out.extend([END, lengths.len() as u8]);
             lengths.into_iter().for_each(|length| out.extend((length as u32).to_be_bytes()));
         }
+        (V::Array(items), Type::Base(base, _)) if base.is_vector() => {
+            out.extend((*base == Base::OIDVECTOR).then(|| (items.len() as u32).to_be_bytes()).into_iter().flatten());
+            write(value, &Type::INT8.array(), out)?;
+        }
         (V::Null | V::Array(_), _) => return Err(type_mismatch()),
     }
     Ok(())

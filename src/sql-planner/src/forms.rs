@@ -4,6 +4,8 @@
 //! |-----------------|------------------------------------|----------------------------------------------------|
 //! | `numeric`       | `PACKED`: bytes, for any size      | a decimal, if all values are finite and of one scale |
 //! | arrays, records | `PACKED`, for any dimensions       | a list, as scans and aggregates make it            |
+//! | vectors         | `PACKED`                           | a list, as scans make it                           |
+//! | OIDs            | Int64                              |                                                    |
 //! | all others      | that of a table's column           |                                                    |
 
 use datafusion::arrow::array::{
@@ -36,7 +38,8 @@ pub fn general_form(ty: &Type) -> DataType {
     match ty {
         Type::Array(_) | Type::Record(_) | Type::Base(Base::NUMERIC | Base::RECORD, _) => PACKED,
         Type::Base(Base::INTERVAL, _) => arrow_type(ColumnType::Interval),
-        Type::Base(Base::OID | Base::XID, _) => DataType::Int64,
+        Type::Base(Base::INT2VECTOR | Base::OIDVECTOR, _) => PACKED,
+        Type::Base(base, _) if matches!(*base, Base::OID | Base::XID) || base.is_oid_alias() => DataType::Int64,
         Type::Base(base, _) => base.column_type().map_or(DataType::Utf8View, arrow_type),
         Type::Enum(_) => DataType::Utf8View,
     }
@@ -130,7 +133,8 @@ pub fn read(array: &dyn Array, ty: &Type) -> Result<Vec<Value>> {
         DataType::BinaryView if ty.base() == Base::BYTEA => each(array.as_binary_view(), |it| Ok(it.into_value())),
         DataType::BinaryView => each(array.as_binary_view(), |it| unpack(it, ty)),
         DataType::List(_) => {
-            let element = ty.element().ok_or_else(mismatch)?;
+            let of_vector = || ty.base().element().map(Type::from);
+            let element = &ty.element().cloned().or_else(of_vector).ok_or_else(mismatch)?;
             each(array.as_list::<i32>().iter(), |items| read(&items, element).map(Value::Array))
         }
         _ => Err(mismatch()),
@@ -209,8 +213,9 @@ pub fn write(values: &[Value], ty: &Type, form: &DataType) -> Result<ArrayRef> {
                 .map(|it| Ok(from_value::<Option<&[Value]>>(it)?.unwrap_or_default()))
                 .collect::<Result<Vec<_>>>()?;
             let offsets = OffsetBuffer::from_lengths(lists.iter().map(|list| list.len()));
+            let nulls = values.iter().any(Value::is_null).then(|| values.iter().map(|it| !it.is_null()).collect());
             let items = write(&lists.concat(), ty, item.data_type())?;
-            Ok(Arc::new(ListArray::try_new(item.clone(), offsets, items, None).map_err(|_| mismatch())?))
+            Ok(Arc::new(ListArray::try_new(item.clone(), offsets, items, nulls).map_err(|_| mismatch())?))
         }
         _ => Err(mismatch()),
     }

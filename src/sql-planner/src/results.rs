@@ -9,21 +9,36 @@ use datafusion::common::metadata::FieldMetadata;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr as df;
 use model::ColumnType;
-use scalar::{Base, Expr, Operation, Type};
+use scalar::{Base, Expr, Operation, Type, object_names};
 use sql_cluster::result::ResultColumn;
 use sql_functions::types::{ENCODED_MARK, POSTGRES_TYPE_MARK, TYPE_MARK, type_text};
 use std::collections::BTreeMap;
 
+/// The type of a column that holds the values of one of the catalog's types, which keep their own in a result's marks.
+fn catalog_column_type(ty: &Type) -> Option<ColumnType> {
+    Some(match ty.element().unwrap_or(ty).base() {
+        Base::OID | Base::XID => ColumnType::BigInt,
+        Base::INT2VECTOR => ColumnType::SmallInt.array(),
+        Base::OIDVECTOR => ColumnType::BigInt.array(),
+        Base::CHAR | Base::ACLITEM | Base::PG_NODE_TREE | Base::ANYARRAY => ColumnType::Text,
+        base if base.is_oid_alias() => ColumnType::Text,
+        _ => return None,
+    })
+    .map(|column| if ty.element().is_some() && column.element().is_none() { column.array() } else { column })
+}
+
 fn as_column_value(value: Expr) -> Expr {
-    match (value.ty.element().cloned(), value.ty.base()) {
-        _ if value.ty.column_type().is_some() => value,
-        (Some(element), _) => {
+    if value.ty.column_type().is_some() || catalog_column_type(&value.ty).is_some() {
+        return value;
+    }
+    let value = object_names::printed(value);
+    match value.ty.element().cloned() {
+        Some(element) => {
             let each = as_column_value(Expr::new(Operation::Subject, [], element));
             let ty = each.ty.clone().array();
             Expr::new(Operation::ForEach, [value, each], ty)
         }
-        (None, Base::OID | Base::XID) => Expr::new(Operation::CastViaText, [value], Type::INT8),
-        (None, _) => Expr::new(Operation::CastViaText, [value], Type::TEXT),
+        None => Expr::new(Operation::CastViaText, [value], Type::TEXT),
     }
 }
 
@@ -35,7 +50,7 @@ pub fn convert_to_column_types(bound: &mut BoundQuery) {
 }
 
 fn column_type(ty: &Type) -> ColumnType {
-    ty.column_type().unwrap_or(ColumnType::Text)
+    ty.column_type().or_else(|| catalog_column_type(ty)).unwrap_or(ColumnType::Text)
 }
 
 pub fn columns(bound: &BoundQuery) -> Vec<ResultColumn> {
@@ -45,14 +60,15 @@ pub fn columns(bound: &BoundQuery) -> Vec<ResultColumn> {
 
 impl Planner<'_> {
     pub(crate) fn result_column(&mut self, value: &Lowered) -> DfResult<df::Expr> {
+        let (base, value) = (value.ty.base(), &self.with_names(value)?);
         let is_plain = matches!(value.form, DataType::Decimal128(..))
-            || value.ty.element().is_none() && value.ty.base() != Base::NUMERIC;
+            || value.ty.element().is_none() && base != Base::NUMERIC && !base.is_vector();
         let form = match value.form {
             DataType::Decimal128(..) => value.form.clone(),
             _ if is_plain => general_form(&value.ty),
             _ => ENCODED,
         };
-        let mut marks = BTreeMap::from([(POSTGRES_TYPE_MARK.to_owned(), value.ty.base().0.to_string())]);
+        let mut marks = BTreeMap::from([(POSTGRES_TYPE_MARK.to_owned(), base.0.to_string())]);
         if form == ENCODED || form.is_string() {
             let key = if form == ENCODED { ENCODED_MARK } else { TYPE_MARK };
             marks.insert(key.to_owned(), type_text(column_type(&value.ty).with_bits_as_varbit()));

@@ -10,7 +10,7 @@ use model::precision::DIGITS_MAX;
 use scalar::errors::invalid_parameter;
 use scalar::table::CastContext;
 use scalar::{Base, Expr, Modifier, Type};
-use sql_syntax::types::{catalog_type, column_type, dimensions_and_element, spelling, user_type_name};
+use sql_syntax::types::{column_type, dimensions_and_element, spelling, user_type_name};
 use sqlparser::ast::{self, DataType, ExactNumberInfo, IntervalFields};
 use std::sync::Arc;
 
@@ -64,9 +64,7 @@ fn last_unit(fields: IntervalFields) -> Result<IntervalUnitName> {
 pub fn base_named(name: &str) -> Option<Type> {
     let ty = Type::from(postgres::types::TYPES.iter().find(|info| info.name == name)?.ty);
     let base = ty.element().unwrap_or(&ty).base();
-    let needs_catalog = base.is_oid_alias() || base.is_vector() || matches!(base, Base::ACLITEM | Base::PG_NODE_TREE);
-    (!needs_catalog && base != Base::UNKNOWN && Type::from(base).category() != scalar::types::Category::PSEUDO)
-        .then_some(ty)
+    (base != Base::UNKNOWN && Type::from(base).category() != scalar::types::Category::PSEUDO).then_some(ty)
 }
 
 impl<'a> Binder<'a> {
@@ -76,6 +74,7 @@ impl<'a> Binder<'a> {
             ast::Expr::Array(array) if target.element().is_some() => self.array(array, Some(&target))?,
             _ => self.expr(operand)?,
         };
+        let bound = self.made_castable_in_catalog(bound, &target)?;
         let result =
             self.coerce(bound, &target, CastContext::Explicit).and_then(|it| self.constrained(it, domain.as_deref()));
         if let ast::Expr::Value(literal) = operand { result.map_err(at(literal.span)) } else { result }
@@ -117,7 +116,7 @@ impl<'a> Binder<'a> {
             DataType::Interval { fields, precision } => {
                 Type::Base(Base::INTERVAL, interval_modifier(fields.map(last_unit).transpose()?, *precision)?)
             }
-            _ if catalog_type(written).is_some() => return Err(unsupported(format_args!("the type {written}"))),
+            DataType::Regclass => Base::REGCLASS.into(),
             _ => Type::of_column(column_type(written)?, spelling(written)),
         })
     }

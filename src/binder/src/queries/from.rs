@@ -2,12 +2,13 @@
 
 use super::locking::{ItemKind, LockItem};
 use crate::errors::{at, invalid, malformed, moved_to, refuse_present, unsupported};
-use crate::expressions::is_keyword;
+use crate::expressions::{function_name, is_keyword};
 use crate::privileges::add_columns;
 use crate::relation::{JoinKind, Relation, Source};
 use crate::scope::{Clause, FromItem, KeyedColumns, exposed_columns, folded, folded_parts};
 use crate::{Binder, TableDescription};
 use model::{Code, Error, Result, sqlstate};
+use scalar::Base;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, Spanned, TableFactor};
 use std::sync::Arc;
 
@@ -115,11 +116,24 @@ impl<'a> Binder<'a> {
         Ok(self.is_with_query(name) || self.stored_name(&[name.to_owned()])?.is_some())
     }
 
+    /// Whether this is a function without arguments whose rows the catalog has as a relation of the same name.
+    fn has_fixed_rows(&self, function: &ast::ObjectName) -> Result<bool> {
+        let is_listed = matches!(function_name(function).as_deref(), Ok("pg_get_keywords" | "pg_show_all_settings"));
+        Ok(is_listed && self.catalog.routines(function)?.is_empty())
+    }
+
     /// Binds an item, and adds its names to the level.
     pub(super) fn table_factor(&mut self, factor: &'a TableFactor) -> Result<Relation> {
         let mut kind = ItemKind::Other("a function");
         let ((relation, mut item), alias) = match factor {
             TableFactor::Table { alias, .. } => match self.named_factor(factor)? {
+                Some(NamedFactor::Function { name, arguments: [], has_ordinality: false })
+                    if self.has_fixed_rows(name)? =>
+                {
+                    check_no_types(alias.as_ref())?;
+                    let table = ast::ObjectName::from(vec!["pg_catalog".into(), ast::Ident::new(function_name(name)?)]);
+                    (self.named_table(&table, alias.as_ref())?.0, alias.as_ref())
+                }
                 Some(NamedFactor::Function { name, arguments, has_ordinality }) => {
                     (self.table_function(name, arguments, has_ordinality, alias.as_ref())?, alias.as_ref())
                 }
@@ -214,9 +228,14 @@ impl<'a> Binder<'a> {
         table: &Arc<TableDescription>,
         name: Option<String>,
     ) -> Result<((Relation, FromItem), usize)> {
-        let (relation, item) = self.source(source, table.columns.clone(), name)?;
+        let is_table = matches!(source, Source::Table(_));
+        let (relation, mut item) = self.source(source, table.columns.clone(), name)?;
         let table_use = self.add_table_use(table, item.columns.iter().map(|column| column.id).collect());
         add_columns(&mut self.table_uses[table_use].needs.select, []);
+        // Only the tables of `pg_catalog` have a column of this name and type.
+        if is_table && table.columns.last().is_some_and(|it| it.name == "tableoid" && it.ty.base() == Base::OID) {
+            item.system_columns.extend(item.columns.pop());
+        }
         Ok(((relation, FromItem { stored_name: Some(table.name.clone()), ..item }), table_use))
     }
 }

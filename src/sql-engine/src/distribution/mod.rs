@@ -65,7 +65,7 @@ use keys::ShardingKeyColumns;
 use model::{Distribution, Table};
 use shuffle::ShardedPlan;
 use sql_cluster::{BucketRange, Schema};
-use sql_functions::functions::catalog::Operation;
+use sql_functions::functions::catalog::reads_catalog;
 use sql_functions::functions::interpreted::callee_of;
 use sql_functions::limits::ROW_LIMIT_MAX;
 use std::collections::BTreeMap;
@@ -416,7 +416,7 @@ fn is_deterministic(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
 /// Whether a node needs the catalog as the query's user sees it, which only the router has. The plans that EXPLAIN
 /// shows also have the calls of interpreted functions, which the router makes.
 fn calls_function_of_router(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
-    let is_local = |call: &ScalarFunctionExpr| Operation::of(call.fun()).is_some() || callee_of(call.fun()).is_some();
+    let is_local = |call: &ScalarFunctionExpr| reads_catalog(call.fun()) || callee_of(call.fun()).is_some();
     let mut is_found = false;
     plan.apply_expressions(&mut |expr| {
         is_found |= expr.exists(&mut |part| Ok(part.downcast_ref::<ScalarFunctionExpr>().is_some_and(is_local)))?;

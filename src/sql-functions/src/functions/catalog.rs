@@ -27,6 +27,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 const CAST_PREFIX: &str = "convert_to_";
+/// The name of the function with which the binder's plans convert between the OIDs and the names of objects.
+pub const CONVERSION: &str = "convert_object_names";
+
+/// Whether a function is bound to a query's catalog.
+pub fn reads_catalog(function: &ScalarUDF) -> bool {
+    Operation::of(function).is_some() || function.name() == CONVERSION
+}
 
 /// The catalog of one query. It is opened when a row or a function first needs it.
 pub struct QueryCatalog {
@@ -44,6 +51,11 @@ impl std::fmt::Debug for QueryCatalog {
 impl QueryCatalog {
     pub fn new(schema: Arc<dyn Schema>) -> Arc<Self> {
         Arc::new(Self { schema, opened: OnceLock::new(), is_used: AtomicBool::new(false) })
+    }
+
+    /// The catalog that one of its functions is bound to.
+    pub fn of(function: &ScalarUDF) -> Option<Arc<Self>> {
+        function.inner().downcast_ref::<CatalogFunction>().map(|function| Arc::clone(&function.catalog))
     }
 
     /// Returns the catalog, opening it on first use.

@@ -3,10 +3,14 @@
 //! The first argument of a scalar one is a NULL with the form of its result.
 
 mod decimals;
+mod mean;
 mod numeric_sum;
+mod object_names;
 mod trees;
 
+pub use mean::NAME as NUMERIC_MEAN;
 pub use numeric_sum::NAME as NUMERIC_SUM;
+pub use object_names::NameConversion;
 pub use trees::{definition, read_definition};
 
 use datafusion::arrow::array::ArrayRef;
@@ -38,7 +42,7 @@ static FUNCTIONS: LazyLock<[Arc<ScalarUDF>; 5]> = LazyLock::new(|| {
 
 /// The functions that each instance must register.
 pub fn functions() -> (Vec<Arc<ScalarUDF>>, Vec<Arc<AggregateUDF>>) {
-    (FUNCTIONS.to_vec(), vec![numeric_sum::function()])
+    (FUNCTIONS.to_vec(), mean::function().into_iter().chain([numeric_sum::function()]).collect())
 }
 
 impl Kernel {

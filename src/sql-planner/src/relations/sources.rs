@@ -11,7 +11,6 @@ use datafusion::common::{DFSchema, TableReference};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, Values};
 use scalar::{ColumnId, Expr, Operation, Type};
-use sql_cluster::HIDDEN_COLUMNS_SCHEMA;
 use sql_engine::planning::{MATERIALIZED_PREFIX, is_self_contained};
 use std::sync::Arc;
 
@@ -84,8 +83,7 @@ impl Planner<'_> {
     }
 
     fn scan(&mut self, table: &TableDescription, ids: &[ColumnId]) -> DfResult<Rows> {
-        let source =
-            self.names.get_table_source(TableReference::partial(HIDDEN_COLUMNS_SCHEMA, table.name.as_str()))?;
+        let source = self.names.get_table_source(self.catalog.source_name(table))?;
         let plan =
             LogicalPlanBuilder::scan(TableReference::bare(format!("t{}", self.new_id().0)), source, None)?.build()?;
         let mut trimmed = Vec::new();

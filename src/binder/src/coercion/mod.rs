@@ -2,8 +2,13 @@
 //!
 //! A quoted literal is read as its new type at once, and a parameter without a type takes it.
 
+mod catalog_types;
+
+pub use catalog_types::{array_of_vector, vector_as_array, with_printed_names};
+
 use crate::Binder;
 use crate::errors::{AMBIGUOUS_PARAMETER, invalid, mismatch};
+use catalog_types::is_named;
 use model::{Result, Value, sqlstate};
 use scalar::call::IntoValue;
 use scalar::table::{CastContext, Kind};
@@ -24,11 +29,14 @@ fn conversion(source: &Type, target: &Type, context: CastContext) -> Option<Conv
     if let Some(entry) = builtins().find_cast(source.base(), target.base()) {
         return matches!(entry.kind, Kind::Cast(needed) if needed <= context).then_some(Conversion::Call(entry));
     }
-    if let (Some(source), Some(target)) = (source.element(), target.element()) {
+    let array = array_of_vector(source);
+    if let (Some(source), Some(target)) = (array.as_ref().unwrap_or(source).element(), target.element()) {
         return conversion(source, target, context).map(|_| Conversion::OfElements);
     }
     let is_printed = context >= CastContext::Assignment && target.category() == Category::STRING;
-    let is_read = context == CastContext::Explicit && source.category() == Category::STRING;
+    // PostgreSQL lacks this cast of an `xid`, on which picodata's arithmetic with it rests.
+    let is_number = source.base() == Base::XID && target.base() == Base::INT8;
+    let is_read = context == CastContext::Explicit && (source.category() == Category::STRING || is_number);
     (is_printed || is_read).then_some(Conversion::ViaText)
 }
 
@@ -86,6 +94,7 @@ fn read_parameter(parameter: Expr, target: &Type) -> Result<Expr> {
     match (target.modifier(), ty.base()) {
         (Modifier::LastUnit(_), _) => Err(crate::errors::unsupported("a parameter as an interval with a unit")),
         (_, Base::TEXT | Base::VARCHAR | Base::BPCHAR | Base::UNKNOWN) => Ok(Expr { ty, ..parameter }),
+        _ if is_named(target) => Err(crate::errors::unsupported("a parameter as the name of an object")),
         _ => Ok(Expr::new(Operation::CastViaText, [Expr { ty: Type::TEXT, ..parameter }], ty)),
     }
 }
@@ -93,7 +102,16 @@ fn read_parameter(parameter: Expr, target: &Type) -> Result<Expr> {
 impl Binder<'_> {
     /// Errors: `WrongType` if the context allows no such cast; those of reading a literal.
     pub(crate) fn coerce(&mut self, expr: Expr, target: &Type, context: CastContext) -> Result<Expr> {
+        if let (Operation::Record, Type::Record(fields), CastContext::Explicit) = (&expr.operation, target, context)
+            && fields.len() == expr.operands.len()
+        {
+            let values =
+                expr.operands.into_iter().zip(&**fields).map(|(it, field)| self.coerce(it, &field.ty, context));
+            return Ok(Expr::new(Operation::Record, values.collect::<Result<Vec<_>>>()?, target.clone()));
+        }
         let expr = if expr.ty.is_unknown() { self.give_type(expr, target)? } else { expr };
+        let is_allowed = can_coerce(&expr.ty, target, context);
+        let expr = if is_allowed { self.convert_catalog_types(expr, target)? } else { expr };
         let Some(conversion) = conversion(&expr.ty, target, context) else {
             let message = format!("cannot cast type {} to {target}", expr.ty);
             return Err(match context {
@@ -141,7 +159,7 @@ impl Binder<'_> {
             (Some(Value::Text(text)), Type::Base(_, Modifier::LastUnit(unit))) => {
                 Expr::constant(model::interval::parse(text, *unit)?.into_value(), ty)
             }
-            (Some(Value::Text(text)), Type::Base(Base::REGCLASS, _)) => self.sequence_constant(text)?,
+            (Some(Value::Text(_)), _) if is_named(target) => self.named_objects(expr, target)?,
             (Some(Value::Text(text)), _) => Expr::constant(text_format::read(text, &ty, self.style)?, ty),
             _ => Expr { ty, ..expr },
         })

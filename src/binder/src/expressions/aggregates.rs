@@ -3,17 +3,17 @@
 //! An aggregate belongs to the innermost level whose columns it reads. So in `SELECT (SELECT max(t.a)) FROM t` it is
 //! the outer query that has one row.
 
-use super::calls::argument_list;
-use super::{is_repeatable, reads_any};
-use crate::Binder;
+use super::calls::{argument_list, check_plain_call};
+use super::reads_any;
 use crate::errors::{WINDOWING_ERROR, invalid, malformed, refuse_present, unsupported};
-use crate::overloads::resolve_function;
-use crate::relation::{AggregateCall, Computed, SortKey, WindowCall};
-use crate::scope::Clause;
+use crate::overloads::syntax_entry;
+use crate::relation::{AggregateCall, Computed, Output, SortKey, WindowCall};
+use crate::scope::{Clause, folded_parts};
+use crate::{Binder, RoutineDescription};
 use model::{Error, Result, sqlstate};
 use scalar::order::check_comparable;
 use scalar::table::Kind;
-use scalar::{ColumnId, Expr, Type};
+use scalar::{Base, ColumnId, Expr, Type};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments};
 
 fn misused(name: &str, fault: &str) -> Error {
@@ -38,6 +38,70 @@ impl<'a> Binder<'a> {
     pub(super) fn aggregate_or_window(&mut self, name: &str, function: &'a ast::Function) -> Result<Expr> {
         let start = self.references.len();
         let (call, ty) = self.aggregate_call(name, function)?;
+        self.take_out(name, function, call, ty, start)
+    }
+
+    /// Binds the call of a user's function or aggregate in an expression.
+    pub(super) fn user_call(&mut self, function: &'a ast::Function, routines: &[RoutineDescription]) -> Result<Expr> {
+        let name = folded_parts(&function.name)?.pop().unwrap_or_default();
+        // The routines of a name are either all aggregates, or none.
+        if routines.iter().any(|routine| routine.is_aggregate) {
+            return self.user_aggregate(&name, function, routines);
+        }
+        check_plain_call(function, &name)?;
+        let arguments = self.arguments(argument_list(function)?)?;
+        let call = self.routine_call(&name, routines, arguments)?;
+        if matches!(call.ty, Type::Base(Base::RECORD, _)) {
+            let error = unsupported("a record without declared columns outside FROM");
+            return Err(error.with_hint("call the function in FROM, and list its columns"));
+        }
+        self.inlined_value(call).and_then(|value| self.value_of_call(value))
+    }
+
+    /// `array_agg` collects the arguments of each row, and the routine gets them all in one call.
+    fn user_aggregate(
+        &mut self,
+        name: &str,
+        function: &'a ast::Function,
+        routines: &[RoutineDescription],
+    ) -> Result<Expr> {
+        let (start, written) = (self.references.len(), argument_list(function)?);
+        let (is_distinct, order) = argument_clauses(function)?;
+        if !function.within_group.is_empty() {
+            return Err(misused(name, "takes no WITHIN GROUP"));
+        }
+        let has_star = matches!(written, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]) && !is_distinct;
+        let arguments = self.arguments(if has_star { &[] } else { written })?;
+        refuse_present([(!arguments.names.is_empty(), "a named argument of an aggregate")])?;
+        let Expr { operation, operands: mut values, ty: result } = self.routine_call(name, routines, arguments)?;
+        if written.is_empty() {
+            return Err(misused(name, "has no arguments: call it with (*)"));
+        }
+        let order = self.sort_keys(order)?;
+        if is_distinct {
+            check_distinct(&values, &order)?;
+        }
+        values.extend(values.is_empty().then(|| Expr::boolean(true)));
+        let row = self.record(values.into_iter().map(|value| Output { name: String::new(), value }).collect())?;
+        let (ty, entry) = (row.ty.clone().array(), syntax_entry("array_agg(anynonarray)")?);
+        let call = AggregateCall { entry, arguments: vec![row], is_distinct, order, filter: self.filter_of(function)? };
+        Ok(Expr::new(operation, [self.take_out(name, function, call, ty, start)?], result))
+    }
+
+    fn filter_of(&mut self, function: &'a ast::Function) -> Result<Option<Expr>> {
+        let bind = |condition| self.in_clause(Clause::Plain("FILTER"), |binder| binder.condition(condition, "FILTER"));
+        function.filter.as_deref().map(bind).transpose()
+    }
+
+    /// Returns the column of a call's result. `start` is the position in `references` at which the call began.
+    fn take_out(
+        &mut self,
+        name: &str,
+        function: &'a ast::Function,
+        call: AggregateCall,
+        ty: Type,
+        start: usize,
+    ) -> Result<Expr> {
         call.exprs().try_for_each(|expr| self.refuse_set_calls(expr, name))?;
         if call.exprs().any(|expr| reads_any(expr, &self.level.windows)) {
             let state = if function.over.is_some() { WINDOWING_ERROR } else { sqlstate::GROUPING_ERROR };
@@ -57,7 +121,7 @@ impl<'a> Binder<'a> {
         let mut arguments = self.arguments(if has_star { &[] } else { written })?;
         let mut within_group = self.sort_keys(&function.within_group)?;
         arguments.values.extend(within_group.iter().map(|key| key.value.clone()));
-        let resolved = resolve_function(name, &arguments)?;
+        let resolved = self.choose_function(name, &mut arguments)?;
         let entry = resolved.entry;
         match (entry.kind, within_group.len()) {
             (Kind::Aggregate, _) if written.is_empty() => return Err(misused(name, "needs an argument or *")),
@@ -72,11 +136,7 @@ impl<'a> Binder<'a> {
         if is_distinct {
             check_distinct(&arguments, &order)?;
         }
-        let filter = function
-            .filter
-            .as_deref()
-            .map(|condition| self.in_clause(Clause::Plain("FILTER"), |binder| binder.condition(condition, "FILTER")));
-        Ok((AggregateCall { entry, arguments, is_distinct, order, filter: filter.transpose()? }, ty))
+        Ok((AggregateCall { entry, arguments, is_distinct, order, filter: self.filter_of(function)? }, ty))
     }
 
     /// `start` is the position in `references` at which the call began.
@@ -87,7 +147,7 @@ impl<'a> Binder<'a> {
         self.references.truncate(start);
         self.references.extend(used.into_iter().filter(|reference| reference.level < number));
 
-        let new_column = ColumnId(self.columns.len());
+        let (new_column, is_stable) = (ColumnId(self.columns.len()), call.exprs().all(|expr| self.is_stable(expr)));
         let level = self.outer_levels.get_mut(number).unwrap_or(&mut self.level);
         if !matches!(level.clause, Clause::Select | Clause::Having | Clause::WindowDefinition) {
             let message = format!("aggregate functions are not allowed in {}", level.clause.name());
@@ -96,7 +156,7 @@ impl<'a> Binder<'a> {
         if call.exprs().any(|expr| reads_any(expr, &level.aggregates)) {
             return Err(invalid(sqlstate::GROUPING_ERROR, "aggregate function calls cannot be nested"));
         }
-        let column = match level.aggregates.iter().find(|it| it.value == call && call.exprs().all(is_repeatable)) {
+        let column = match level.aggregates.iter().find(|it| it.value == call && is_stable) {
             Some(equal) => equal.column,
             None => {
                 level.aggregates.push(Computed { column: new_column, value: call });
@@ -113,8 +173,9 @@ impl<'a> Binder<'a> {
                 format!("window functions are not allowed in {}", self.level.clause.name()),
             ));
         }
+        let allows_distinct = call.entry.kind != Kind::Window && self.catalog.is_lenient();
         refuse_present([
-            (call.is_distinct, "DISTINCT in a window function"),
+            (call.is_distinct && !allows_distinct, "DISTINCT in a window function"),
             (!call.order.is_empty(), "an ordered aggregate with OVER"),
             (call.entry.signature.name == "grouping", "GROUPING with OVER"),
             (call.filter.is_some() && call.entry.kind == Kind::Window, "FILTER of a window function"),
@@ -122,7 +183,7 @@ impl<'a> Binder<'a> {
         let value =
             WindowCall { window: self.in_clause(Clause::WindowDefinition, |binder| binder.window(window))?, call };
         if let Some(equal) =
-            self.level.windows.iter().find(|it| it.value == value && value.call.exprs().all(is_repeatable))
+            self.level.windows.iter().find(|it| it.value == value && value.call.exprs().all(|it| self.is_stable(it)))
         {
             return Ok(self.column(equal.column));
         }

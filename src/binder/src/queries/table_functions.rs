@@ -2,11 +2,10 @@
 
 use super::from::check_no_types;
 use crate::Binder;
-use crate::errors::{at, malformed};
-use crate::expressions::function_name;
-use crate::relation::{Computed, Relation, Step};
+use crate::errors::{at, invalid, malformed};
+use crate::relation::{Computed, Query, Relation, Source, Step};
 use crate::scope::{FromItem, NamedColumn, folded, folded_parts};
-use model::{Result, Value};
+use model::{Result, Value, sqlstate};
 use scalar::{Base, Expr, Field, Operation, Type};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, Spanned, TableAlias};
 
@@ -21,7 +20,7 @@ impl<'a> Binder<'a> {
         let routines = self.catalog.routines(written)?;
         let name = match folded_parts(written)?.pop() {
             Some(last) if !routines.is_empty() => last,
-            _ => function_name(written)?,
+            _ => self.builtin_name(written)?,
         };
         let plain = |it: &'a FunctionArg| {
             if let FunctionArg::Unnamed(FunctionArgExpr::Expr(it)) = it { Some(it) } else { None }
@@ -31,9 +30,12 @@ impl<'a> Binder<'a> {
         {
             return self.unnest(arrays, has_ordinality, alias);
         }
+        if routines.iter().any(|routine| routine.is_aggregate) {
+            return Err(invalid(sqlstate::GROUPING_ERROR, format!("aggregate \"{name}\" cannot be called in FROM")));
+        }
         let call = match routines.is_empty() {
             true => self.plain_call(&name, arguments),
-            false => self.arguments(arguments).and_then(|it| self.routine_call(&written.to_string(), &routines, it)),
+            false => self.arguments(arguments).and_then(|it| self.routine_call(&name, &routines, it)),
         };
         let mut call = call.map_err(|error| at(written.span())(error))?;
         if matches!(call.ty, Type::Base(Base::RECORD, _)) {
@@ -41,7 +43,31 @@ impl<'a> Binder<'a> {
         } else {
             check_no_types(alias)?;
         }
-        Ok(self.function_rows(&name, vec![call], has_ordinality, alias))
+        // The rows of an inlined query have no order.
+        match if has_ordinality { None } else { self.inlined_rows(&call)? } {
+            Some(query) => self.inlined_function_rows(name, &call, query, alias),
+            None => self.function_rows(&name, vec![call], has_ordinality, alias),
+        }
+    }
+
+    fn inlined_function_rows(
+        &mut self,
+        name: String,
+        call: &Expr,
+        query: Query,
+        alias: Option<&TableAlias>,
+    ) -> Result<(Relation, FromItem)> {
+        let mut fields = query.fields();
+        let names = match &call.ty {
+            Type::Record(declared) => declared.iter().map(|field| field.name.clone()).collect(),
+            _ => {
+                let own = self.result_shape(call).column_name.or_else(|| alias.map(|alias| folded(&alias.name)));
+                vec![own.unwrap_or_else(|| name.clone())]
+            }
+        };
+        fields.iter_mut().zip(names).for_each(|(field, name)| field.name = name);
+        let (relation, item) = self.source(Source::Derived(Box::new(query)), fields, Some(name))?;
+        Ok((relation, FromItem { is_scalar: !matches!(call.ty, Type::Record(_)), ..item }))
     }
 
     pub(super) fn unnest(
@@ -52,7 +78,7 @@ impl<'a> Binder<'a> {
     ) -> Result<(Relation, FromItem)> {
         check_no_types(alias)?;
         let calls = self.exprs(arrays)?.into_iter().map(|array| self.call("unnest", [array])).collect::<Result<_>>()?;
-        Ok(self.function_rows("unnest", calls, has_ordinality, alias))
+        self.function_rows("unnest", calls, has_ordinality, alias)
     }
 
     /// The type that `AS t (a integer, b text)` gives to a record.
@@ -74,7 +100,7 @@ impl<'a> Binder<'a> {
         calls: Vec<Expr>,
         has_ordinality: bool,
         alias: Option<&TableAlias>,
-    ) -> (Relation, FromItem) {
+    ) -> Result<(Relation, FromItem)> {
         let returns_set = calls.iter().any(|call| self.result_shape(call).is_set);
         let default_name =
             alias.filter(|_| calls.len() == 1).map_or_else(|| name.to_owned(), |alias| folded(&alias.name));
@@ -94,7 +120,7 @@ impl<'a> Binder<'a> {
                 let name = self.result_shape(&value).column_name.unwrap_or_else(|| default_name.clone());
                 columns.push(NamedColumn { name, id: column });
             }
-            results.push(Computed { column, value });
+            results.push(Computed { column, value: self.inlined_value(value)? });
         }
         let ordinality = has_ordinality.then(|| self.new_column(Type::INT8));
         columns.extend(ordinality.map(|id| NamedColumn { name: "ordinality".into(), id }));
@@ -110,6 +136,6 @@ impl<'a> Binder<'a> {
             is_scalar: columns.len() == 1 && fields.is_empty(),
             ..FromItem::new(Some(name.into()), columns)
         };
-        (Relation::OneRow.then(step).then(Step::Compute(fields)), item)
+        Ok((Relation::OneRow.then(step).then(Step::Compute(fields)), item))
     }
 }

@@ -16,11 +16,15 @@ pub struct Function {
 
 impl Session {
     pub(super) fn functions_named(&self, name: &ast::ObjectName) -> Vec<RoutineDescription> {
-        let parameter = |it: &Field| RoutineParameter { name: it.name.clone(), ty: it.ty.clone(), default: None };
+        let parameter =
+            |it: &Field| RoutineParameter { name: it.name.clone(), ty: it.ty.clone(), row_type: None, default: None };
         let describe = |(number, function): (usize, &Function)| RoutineDescription {
             number,
             parameters: function.inputs.iter().map(parameter).collect(),
+            name: function.name.clone(),
             is_variadic: false,
+            is_aggregate: false,
+            refusal: None,
             result: function.result.clone(),
         };
         let name = parts_of(name).pop();
@@ -51,7 +55,12 @@ impl Session {
             _ => (Type::Record(outputs.into()), None),
         };
         let name = parts_of(&written.name).pop().unwrap();
-        self.functions.push(Function { name, inputs, result, shape: ResultShape { is_set, column_name } });
+        self.functions.push(Function {
+            name,
+            inputs,
+            result,
+            shape: ResultShape { is_set, column_name, is_stable: false },
+        });
         Ok(())
     }
 

@@ -4,18 +4,18 @@ use crate::plan::server_calls::rounds::{AddedColumn, Call};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::logical_expr::Expr;
 use datafusion::scalar::ScalarValue;
 use model::{Code, Error, Result, Value};
 use sql_cluster::FunctionCaller;
 use sql_functions::errors::from_datafusion_error;
-use sql_functions::functions::interpreted::{ReturnedRows, result_field, results_array, subject};
+use sql_functions::functions::interpreted::{InterpretedFunction, ReturnedRows, subject};
 use sql_functions::functions::values::value_of;
-use sql_syntax::interpreted::Callee;
 
 /// One call of a round, with its results so far.
 struct CallResults<'r> {
     call: &'r Call,
-    callee: &'r Callee,
+    function: &'r InterpretedFunction,
     is_constant: bool,
     /// The result of a constant call, once a row has reached it.
     constant: Option<ReturnedRows>,
@@ -43,7 +43,7 @@ pub(super) async fn call_functions(
             }
         }
         for results in &mut all {
-            results.arrays.push(results_array(results.callee, &results.pending).map_err(from_datafusion_error)?);
+            results.arrays.push(results.function.results_array(&results.pending).map_err(from_datafusion_error)?);
             results.pending.clear();
         }
     }
@@ -53,9 +53,10 @@ pub(super) async fn call_functions(
 
 impl<'r> CallResults<'r> {
     fn new(call: &'r Call) -> Result<Self> {
-        let callee = call.callee().ok_or_else(|| Error::internal("a round has calls of several kinds"))?;
+        let function = if let Expr::ScalarFunction(it) = &call.expr { InterpretedFunction::of(&it.func) } else { None };
+        let function = function.ok_or_else(|| Error::internal("a round has calls of several kinds"))?;
         let is_constant = call.is_constant();
-        Ok(Self { call, callee, is_constant, constant: None, pending: Vec::new(), arrays: Vec::new() })
+        Ok(Self { call, function, is_constant, constant: None, pending: Vec::new(), arrays: Vec::new() })
     }
 
     async fn call_for_row(
@@ -70,8 +71,8 @@ impl<'r> CallResults<'r> {
         if let Some(rows) = &self.constant {
             return Ok(rows.clone());
         }
-        let arguments = self.arguments(batch, row)?;
-        let rows = caller.call_by_name(&self.callee.function, arguments, &self.callee.columns).await?;
+        let (callee, arguments) = (&self.function.callee, self.arguments(batch, row)?);
+        let rows = caller.call_by_name(&callee.function, arguments, &callee.columns).await?;
         if self.is_constant {
             self.constant = Some(rows.clone());
         }
@@ -79,16 +80,21 @@ impl<'r> CallResults<'r> {
     }
 
     fn arguments(&self, batch: &RecordBatch, row: usize) -> Result<Vec<Value>> {
+        if let Some(forms) = &self.function.forms {
+            let columns = self.call.arguments(batch).iter().enumerate();
+            return columns.map(|(position, column)| forms.argument(position, &column.slice(row, 1))).collect();
+        }
+        let callee = &self.function.callee;
         let argument = |column: &ArrayRef| -> Result<Value> {
             argument_of(ScalarValue::try_from_array(column, row).map_err(from_datafusion_error)?).ok_or_else(|| {
-                Error::new(Code::WrongType, format!("{} does not take values of these types", subject(self.callee)))
+                Error::new(Code::WrongType, format!("{} does not take values of these types", subject(callee)))
             })
         };
         self.call.arguments(batch).iter().map(argument).collect()
     }
 
     fn into_column(self) -> AddedColumn {
-        AddedColumn { field: result_field(self.callee).with_name(&self.call.result), arrays: self.arrays }
+        AddedColumn { field: self.function.result_field().with_name(&self.call.result), arrays: self.arrays }
     }
 }
 

@@ -86,7 +86,8 @@ impl Execution<'_> {
         let columns = Vec::from_iter(ty.map(|ty| (name.clone(), ty)));
         let mut returned = self.call_by_name(&function.name, arguments, &columns).await?;
         // The result of a function that returns nothing is an empty text.
-        let value = returned.pop().and_then(|mut row| row.pop()).unwrap_or(Value::Text(String::new()));
+        let missing = if ty.is_some() { Value::Null } else { Value::Text(String::new()) };
+        let value = returned.pop().and_then(|mut row| row.pop()).unwrap_or(missing);
         let (column, mut rows) = (ResultColumn { name, ty: ty.unwrap_or(ColumnType::Text).into() }, Vec::new());
         Value::Array(vec![value]).write_result(&mut rows);
         Ok(RowSet { columns: [column].into_iter().collect(), rows, count: 1 })

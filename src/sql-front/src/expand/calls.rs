@@ -70,11 +70,9 @@ impl<'a> WrittenCall<'a> {
     }
 }
 
-/// The users' functions that a call with this name can mean in an expression.
-pub(crate) fn functions_named(name: &ObjectName, schema: &dyn Schema) -> Vec<Arc<Routine>> {
-    // See `call_in`.
-    let call = (name.0.len() > 1).then(|| WrittenCall::new(name, &[], schema)).flatten();
-    call.map(|call| call.functions).unwrap_or_default()
+/// The users' functions that a call with this name can mean.
+pub(crate) fn functions_named(name: &ObjectName, schema: &dyn Schema) -> Option<WrittenCall<'static>> {
+    WrittenCall::new(name, &[], schema)
 }
 
 /// The name and the arguments of an expression that may call a user-defined function.
@@ -141,29 +139,50 @@ pub(super) fn marked<'n>(name: &'n ObjectName, mark: &str) -> Option<&'n str> {
 
 /// Limits the calls in a stored expression to the functions that it was created with, whose names in the catalog
 /// `is_kept` accepts. Otherwise anyone who may create an overload could have it run as the users of the expression.
-pub(crate) fn keep_functions(expr: &mut Expr, is_kept: &dyn Fn(&str) -> bool, schema: &dyn Schema) -> Result<()> {
-    struct Keeper<'a> {
-        is_kept: &'a dyn Fn(&str) -> bool,
-        schema: &'a dyn Schema,
-    }
-    impl RewritingVisitor for Keeper<'_> {
-        fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-            let mut functions = WrittenCall::of_expr(expr, self.schema).map(|call| call.functions).unwrap_or_default();
-            functions.retain(|function| (self.is_kept)(&function.name));
-            let Expr::Function(call) = expr else { return Ok(()) };
-            match &functions[..] {
-                [] => {}
-                [only] => call.name = chosen_name(only),
-                several => {
-                    let mut parts = vec![Ident::with_quote('`', KEPT_MARK)];
-                    parts.extend(several.iter().map(|function| quoted(&function.name)));
-                    call.name = ObjectName::from(parts);
-                }
+pub(crate) fn keep_functions(
+    tree: &mut impl walk::Tree,
+    is_kept: &dyn Fn(&str) -> bool,
+    schema: &dyn Schema,
+) -> Result<()> {
+    walk::change(tree, &mut Keeper { is_kept, schema })
+}
+
+struct Keeper<'a> {
+    is_kept: &'a dyn Fn(&str) -> bool,
+    schema: &'a dyn Schema,
+}
+
+impl Keeper<'_> {
+    fn kept_name(&self, call: Option<WrittenCall<'_>>) -> Option<ObjectName> {
+        let mut functions = call?.functions;
+        functions.retain(|function| (self.is_kept)(&function.name));
+        match &functions[..] {
+            [] => None,
+            [only] => Some(chosen_name(only)),
+            several => {
+                let mut parts = vec![Ident::with_quote('`', KEPT_MARK)];
+                parts.extend(several.iter().map(|function| quoted(&function.name)));
+                Some(ObjectName::from(parts))
             }
-            Ok(())
         }
     }
-    walk::change(expr, &mut Keeper { is_kept, schema })
+}
+
+impl RewritingVisitor for Keeper<'_> {
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let (Some(name), Expr::Function(call)) = (self.kept_name(WrittenCall::of_expr(expr, self.schema)), expr) {
+            call.name = name;
+        }
+        Ok(())
+    }
+
+    fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+        let name = self.kept_name(WrittenCall::of_table(factor, self.schema));
+        if let Some((name, table)) = name.zip(TableCall::of(factor)) {
+            *table.name = name;
+        }
+        Ok(())
+    }
 }
 
 /// The functions that `keep_functions` has listed in a name; None for any other name.

@@ -10,12 +10,13 @@ use crate::expand::calls::{TableCall, WrittenCall};
 use crate::expand::current_role::depends_on_current_role;
 use crate::expand::first_row::limit_to_first_row;
 use crate::expand::function_tables::result_columns;
-use crate::expand::inlining::{as_body_of_call, inlinable_query, is_same_in_path, reaches_routine};
+use crate::expand::inlining::{
+    as_body_of_call, inlinable_query, names_stored_objects, reaches_routine, volatile_calls,
+};
 use crate::expand::overloads::{self, CallSite};
 use crate::expand::table_use::TableUse;
 use crate::expand::type_of;
 use crate::expand::{cast_calls, row_arguments, row_outputs, views};
-use crate::parse::name_scope::may_name_catalog_namesake;
 use crate::parse::template::{parse_query_template, select_expression};
 use crate::result_shape::ResultShape;
 use model::routine::{CALL_DEPTH_MAX, Parameter, Returns, Routine};
@@ -170,30 +171,6 @@ pub(crate) fn called_functions(query: &Query, schema: &dyn Schema) -> Result<BTr
 pub(crate) struct CalledFunction {
     pub name: String,
     pub in_from: bool,
-}
-
-/// The functions that a query calls and that may write.
-fn volatile_calls(query: &mut Query, schema: &dyn Schema) -> Result<Vec<PrivilegeTarget>> {
-    struct Finder<'a>(&'a dyn Schema, Vec<Arc<Routine>>);
-    impl RewritingVisitor for Finder<'_> {
-        fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-            self.1.extend(WrittenCall::of_expr(expr, self.0).into_iter().flat_map(|call| call.functions));
-            Ok(())
-        }
-
-        fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
-            self.1.extend(WrittenCall::of_table(factor, self.0).into_iter().flat_map(|call| call.functions));
-            Ok(())
-        }
-    }
-    let mut finder = Finder(schema, Vec::new());
-    if schema.has_routines() {
-        walk::change(query, &mut finder)?;
-    }
-    // An inlined function writes only through another one.
-    let calls_others = |it: &Routine| it.needs.iter().any(|need| matches!(need.on, PrivilegeTarget::Routine(_)));
-    let writers = finder.1.iter().filter(|it| it.is_volatile() && (it.is_interpreted || calls_others(it)));
-    Ok(writers.map(|function| PrivilegeTarget::Routine(function.name.clone())).collect())
 }
 
 /// Fails for a call that the parser qualified as user-defined but that matches no function.
@@ -441,14 +418,10 @@ impl<'a> Expansion<'a> {
         }
         self.budget.take_call(function.body.len())?;
         let Some(mut query) = inlinable_query(function, schema)? else { return Ok(None) };
-        // The statement was authorized with the function's stored privileges, which are those of its names in `public`.
-        let searches_others = !schema.has_plain_names() && !schema.search_path_in(function).is_only_public();
-        if searches_others && !is_same_in_path(&query, function, "public, pg_temp", schema)?
-            || may_name_catalog_namesake(&function.body, schema)
-        {
+        if !names_stored_objects(&query, function, schema)? {
             return Ok(None);
         }
-        // They also lack the overloads created since.
+        // The function's stored privileges lack the overloads created since.
         let chosen = overloads::choose(&mut query, CallSite::Body(function), schema, self.budget)?;
         if !chosen.into_iter().map(PrivilegeTarget::Routine).all(|on| function.needs.iter().any(|need| need.on == on)) {
             return Ok(None);

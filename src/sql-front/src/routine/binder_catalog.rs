@@ -1,18 +1,16 @@
 //! Describes the enums and the functions of a schema to the binder, for an expression that reads no table.
 
-use super::operands::operand_type;
-use crate::expand::arguments::stored_default;
+use super::DescribedRoutines;
 use crate::expand::calls::functions_named;
-use binder::{Binder, Catalog, RoutineDescription, RoutineParameter, TableDescription};
+use binder::{Catalog, RoutineDescription, TableDescription};
 use model::Result;
-use model::routine::{Language, Parameter, ParameterMode, Returns, Routine, RoutineKind};
+use model::routine::{Language, Returns, Routine, RoutineKind};
 use model::user_type::UserType;
 use postgres::values::Style;
+use scalar::Type;
 use scalar::errors::unsupported;
-use scalar::{Base, Expr, Type};
 use sql_cluster::Schema;
 use sqlparser::ast::ObjectName;
-use std::cell::RefCell;
 use std::sync::Arc;
 
 /// Has only the types, so a default that calls a user's function is not bound.
@@ -34,43 +32,26 @@ impl Catalog for TypeCatalog<'_> {
 pub(super) struct RoutineCatalog<'a> {
     types: TypeCatalog<'a>,
     style: &'a Style,
-    /// Those that it has described, by their numbers.
-    routines: RefCell<Vec<Arc<Routine>>>,
+    routines: DescribedRoutines,
 }
 
 impl<'a> RoutineCatalog<'a> {
     pub fn new(schema: &'a dyn Schema, style: &'a Style) -> Self {
-        Self { types: TypeCatalog(schema), style, routines: RefCell::default() }
+        Self { types: TypeCatalog(schema), style, routines: DescribedRoutines::default() }
     }
 
+    /// Those that it has described, by their numbers.
     pub fn into_routines(self) -> Vec<Arc<Routine>> {
-        self.routines.into_inner()
+        self.routines.into_routines()
     }
 
-    fn describe(&self, routine: Arc<Routine>) -> Result<RoutineDescription> {
+    fn describe(&self, routine: &Arc<Routine>) -> Result<RoutineDescription> {
         let is_plain =
             routine.kind == RoutineKind::Function && routine.language != Language::Lua && !routine.has_row_parameters();
-        let result = match routine.returns {
-            Returns::Value(ty) if is_plain && !routine.has_row_outputs() => operand_type(ty),
-            Returns::Nothing if is_plain => Base::VOID.into(),
-            _ => return Err(unsupported("a function of rows in a typed tree")),
-        };
-        let parameter = |it: &Parameter| RoutineParameter {
-            name: it.name.clone(),
-            ty: operand_type(it.ty),
-            default: it.has_default().then(|| self.default_of(&routine, it)),
-        };
-        let parameters = routine.inputs().map(parameter).collect();
-        let is_variadic = routine.inputs().any(|it| it.mode == ParameterMode::Variadic);
-        let mut described = self.routines.borrow_mut();
-        described.push(routine);
-        Ok(RoutineDescription { number: described.len() - 1, parameters, is_variadic, result })
-    }
-
-    fn default_of(&self, routine: &Routine, parameter: &Parameter) -> Result<Expr> {
-        let (written, ty) = (stored_default(routine, parameter, self.types.0)?, operand_type(parameter.ty));
-        let binder = Binder::new(&self.types, self.style, Vec::new());
-        binder.bind_expression(&written, &TableDescription::default(), Some(&ty))
+        if !is_plain || !matches!(routine.returns, Returns::Value(_) | Returns::Nothing) {
+            return Err(unsupported("a function of rows in a typed tree"));
+        }
+        self.routines.describe(routine, self.types.0, &self.types, self.style)
     }
 }
 
@@ -84,6 +65,8 @@ impl Catalog for RoutineCatalog<'_> {
     }
 
     fn routines(&self, name: &ObjectName) -> Result<Vec<RoutineDescription>> {
-        functions_named(name, self.types.0).into_iter().map(|routine| self.describe(routine)).collect()
+        // The parser qualifies every call in an expression that may be that of a user's function.
+        let call = functions_named(name, self.types.0).filter(|_| name.0.len() > 1);
+        call.iter().flat_map(|call| &call.functions).map(|routine| self.describe(routine)).collect()
     }
 }

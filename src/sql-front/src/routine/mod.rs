@@ -6,6 +6,7 @@
 //! `compiled` body, its expressions (`formula`, `typed_tree`) and their `values`.
 
 mod binder_catalog;
+mod binder_routines;
 mod compile;
 pub(super) mod compiled;
 mod embedded_json;
@@ -18,6 +19,7 @@ pub(super) mod typed;
 pub(super) mod typed_tree;
 pub(super) mod values;
 
+pub use binder_routines::DescribedRoutines;
 pub use script::{Script, ScriptStorage};
 
 use crate::body::basic::{Body, Step};

@@ -113,6 +113,13 @@ pub(crate) fn as_scalar(value: Value, ty: ColumnType) -> Result<Scalar> {
     }
 }
 
+/// Converts a value of a tree for a parameter that is declared with this type.
+///
+/// Errors: as `as_scalar`.
+pub(crate) fn argument_of(value: Value, declared: ColumnType) -> Result<Scalar> {
+    as_scalar(value, stored_type(&operand_type(declared)).unwrap_or(declared))
+}
+
 fn is_in_calendar(value: &Value) -> bool {
     match value {
         Value::Array(items) => items.iter().all(is_in_calendar),

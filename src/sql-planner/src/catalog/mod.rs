@@ -19,11 +19,12 @@ pub struct SchemaCatalog<'a> {
     pub schema: &'a dyn Schema,
     pub style: &'a Style,
     pub routines: routines::Routines,
+    definitions: definitions::Definitions,
 }
 
 impl<'a> SchemaCatalog<'a> {
     pub fn new(schema: &'a dyn Schema, style: &'a Style) -> Self {
-        Self { schema, style, routines: routines::Routines::default() }
+        Self { schema, style, routines: routines::Routines::default(), definitions: Default::default() }
     }
 
     fn stored_table(&self, name: &[String]) -> Option<Arc<TableDescription>> {
@@ -46,7 +47,6 @@ impl<'a> SchemaCatalog<'a> {
             primary_key: key.collect::<Option<_>>().unwrap_or_default(),
         }))
     }
-
 }
 
 impl Catalog for SchemaCatalog<'_> {
@@ -68,6 +68,10 @@ impl Catalog for SchemaCatalog<'_> {
 
     fn routines(&self, name: &ObjectName) -> Result<Vec<RoutineDescription>> {
         self.describe_routines(name)
+    }
+
+    fn routine_body(&self, routine: usize) -> Result<Option<Arc<binder::RoutineBody>>> {
+        self.body_of(routine)
     }
 
     fn result_shape(&self, routine: usize) -> ResultShape {

@@ -44,8 +44,8 @@ fn without_select_list(expr: &Expr, _: &DFSchema) -> DfResult<Option<Expr>> {
 /// Returns a NULL of the type of a call; None for any other expression.
 fn null_result(expr: &Expr) -> Option<Expr> {
     let Expr::ScalarFunction(call) = expr else { return None };
-    let field = match interpreted::callee_of(&call.func) {
-        Some(callee) => interpreted::result_field(callee),
+    let field = match interpreted::InterpretedFunction::of(&call.func) {
+        Some(function) => function.result_field(),
         None => server::result_field(effect_of(call.name())?),
     };
     ScalarValue::try_new_null(field.data_type()).ok().map(lit)
@@ -61,7 +61,8 @@ pub(super) fn drop_unread_calls(plan: LogicalPlan, read: Option<&HashSet<String>
         LogicalPlan::Projection(list) => {
             let (mut exprs, mut live) = (Vec::with_capacity(list.expr.len()), Vec::new());
             for (expr, (table, field)) in list.expr.iter().zip(list.schema.iter()) {
-                let has_effects = expr.is_volatile() || expr_calls(expr, may_write);
+                let has_effects =
+                    expr.is_volatile() || expr_calls(expr, |call| may_write(call) || super::has_effect(call));
                 let is_live = has_effects || read.is_none_or(|read| read.contains(field.name()));
                 if is_live {
                     live.push(expr.clone());

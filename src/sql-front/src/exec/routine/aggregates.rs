@@ -5,7 +5,7 @@
 
 use super::interpreter::{ExpressionCache, Interpreter};
 use super::scope::RoutineEntry;
-use crate::body::datum::{Scalar, plain_type};
+use crate::body::datum::{Scalar, plain_type, unconstrained_type};
 use crate::ddl::aggregates::rights_on_functions;
 use crate::exec::Execution;
 use crate::exec::search_path::key_of_body;
@@ -13,7 +13,8 @@ use crate::expand::aggregates::{DistinctKey, DistinctOrder};
 use crate::expand::function::without_modifiers;
 use crate::expand::inlining::inlinable_query;
 use crate::routine::Procedure;
-use crate::routine::values::{as_column, convert};
+use crate::routine::operands::{argument_of, as_operand};
+use crate::routine::values::{as_column, convert, exact_value};
 use model::aggregate::{Aggregate, BuiltInTransition, Operation, Transition};
 use model::interval::Interval;
 use model::routine::{Language, Parameter, ParameterMode, Returns, Routine, RoutineKind};
@@ -21,9 +22,9 @@ use model::{Code, ColumnType, Error, Result, Value, canonical_text, jsonb};
 use sql_cluster::Schema;
 use sql_syntax::call::{ExprRewriteHazards, expression_of};
 use sql_syntax::printing::to_sql;
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;
-use zones::TimeZone;
 
 /// The way in which a row changes the state.
 enum Step {
@@ -49,24 +50,26 @@ impl Execution<'_> {
             let owner = self.cluster.as_role(&schema.owner_of_routine(&routine.name))?;
             owner.as_ref().unwrap_or(self.cluster).schema().authorize(&rights_on_functions(routine))?;
         }
-        let (ty, zone) = (without_modifiers(aggregate.state), schema.time_zone());
+        let ty = without_modifiers(aggregate.state);
         let (step, is_strict) = self.step_of(routine, aggregate, &*schema)?;
         let state_column = [(String::new(), ty)];
-        let mut state = initial_state(aggregate, zone)?;
+        let mut state = initial_state(aggregate, &*schema)?;
         for row in rows_of(routine, arguments)? {
             self.check_interrupts().await?;
             if is_strict && row.iter().any(Value::is_null) {
                 continue;
             }
             state = Some(match (state, &step) {
-                (None, _) if is_strict => first_value(row, ty, zone)?,
+                (None, _) if is_strict => first_value(row, ty, &*schema)?,
                 // A NULL that a strict function has returned is not replaced.
                 (Some(Value::Null), _) if is_strict => Value::Null,
                 (state, Step::Append) => {
-                    let element = first_value(row, ty.scalar(), zone)?;
+                    let element = first_value(row, ty.scalar(), &*schema)?;
                     concatenate(state.unwrap_or(Value::Null), Value::Array(vec![element]))
                 }
-                (state, Step::Concatenate) => concatenate(state.unwrap_or(Value::Null), first_value(row, ty, zone)?),
+                (state, Step::Concatenate) => {
+                    concatenate(state.unwrap_or(Value::Null), first_value(row, ty, &*schema)?)
+                }
                 (state, Step::Call(function)) => {
                     let arguments = std::iter::once(state.unwrap_or(Value::Null)).chain(row).collect();
                     self.call_compiled(function, arguments, &state_column).await?
@@ -91,8 +94,7 @@ impl Execution<'_> {
         let scope = self.enter_routine(&function.routine, RoutineEntry::Function).await?;
         let mut cache = ExpressionCache::default();
         let mut interpreter = Interpreter::new(self, &scope, function, &mut cache);
-        interpreter.set_arguments(arguments)?;
-        let rows = interpreter.run_function(columns).await?;
+        let rows = interpreter.run_function(arguments, columns, self.cluster.schema().uses_binder()).await?;
         Ok(rows.into_iter().flatten().next().unwrap_or(Value::Null))
     }
 
@@ -152,8 +154,8 @@ impl Execution<'_> {
 }
 
 /// Errors: `WrongType` and `ValueOutOfRange` for an INITCOND that is not a value of the state's type.
-pub(super) fn initial_state(aggregate: &Aggregate, zone: TimeZone) -> Result<Option<Value>> {
-    let read = |text: &String| stored(Scalar::text(text), without_modifiers(aggregate.state), zone);
+pub(super) fn initial_state(aggregate: &Aggregate, schema: &dyn Schema) -> Result<Option<Value>> {
+    let read = |text: &String| stored(Scalar::text(text), without_modifiers(aggregate.state), schema);
     aggregate.initial.as_ref().map(read).transpose().map_err(|error| error.with_subject("INITCOND"))
 }
 
@@ -181,12 +183,21 @@ fn returning(expression: &str, types: &[ColumnType], like: &Routine) -> Routine 
     }
 }
 
-fn stored(value: Scalar, ty: ColumnType, zone: TimeZone) -> Result<Value> {
-    as_column(convert(value, &plain_type(ty), zone)?, ty)
+/// Converts a value to the form in which the caller's queries have those of a type.
+fn stored(value: Scalar, ty: ColumnType, schema: &dyn Schema) -> Result<Value> {
+    if !schema.uses_binder() {
+        return as_column(convert(value, &plain_type(ty), schema.time_zone())?, ty);
+    }
+    let declared = unconstrained_type(ty);
+    match exact_value(&value, &declared) {
+        Some(number) => Ok(number),
+        None => as_operand(Cow::Owned(convert(value, &declared, schema.time_zone())?), ty).map(Cow::into_owned),
+    }
 }
 
-fn first_value(row: Vec<Value>, ty: ColumnType, zone: TimeZone) -> Result<Value> {
-    stored(Scalar::new(row.into_iter().next().unwrap_or(Value::Null), ty), ty, zone)
+fn first_value(row: Vec<Value>, ty: ColumnType, schema: &dyn Schema) -> Result<Value> {
+    let value = row.into_iter().next().unwrap_or(Value::Null);
+    stored(if schema.uses_binder() { argument_of(value, ty)? } else { Scalar::new(value, ty) }, ty, schema)
 }
 
 /// NULL counts as an empty array.

@@ -7,23 +7,25 @@ use crate::exec::routine::check::sample_value;
 use crate::exec::routine::unchecked::add_missing_functions;
 use crate::expand::arguments::default_argument;
 use crate::expand::calls::calls_name;
-use crate::expand::function::{ExpansionBudget, convert_to_type, expand_call, with_columns};
+use crate::expand::function::{ExpansionBudget, cast, convert_to_type, expand_call, with_columns};
 use crate::expand::inlining::{inlinable_query, is_same_in_path, reaches_routine};
 use crate::expand::overloads::{self, CallSite};
 use crate::expand::{nextval, views};
 use crate::parse::template::select_expression;
+use crate::program::variable_of_placeholder;
 use crate::result_shape::ResultShape;
 use crate::rights;
 use crate::routine::column_count_error;
 use crate::statement::Statement;
 use model::routine::{Language, Routine, RoutineKind};
-use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, sqlstate};
+use model::{Code, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Value, sqlstate};
 use sql_cluster::Schema;
 use sql_syntax::call::{ExprRewriteHazards, FunctionCall, expression_of};
 use sql_syntax::functions;
-use sql_syntax::parts::{alias, column, select, without_joins};
+use sql_syntax::parts::{alias, column, derived_table, quoted, select, without_joins};
+use sql_syntax::walk::{self, RewritingVisitor};
 use sql_syntax::{PUBLIC_SCHEMA, literal};
-use sqlparser::ast::{Expr, SelectItem};
+use sqlparser::ast::{Expr, SelectItem, TableAliasColumnDef, WildcardAdditionalOptions};
 use std::sync::Arc;
 
 /// A search path that changes the meaning of every name without a schema. No schema has a period in its name.
@@ -44,8 +46,8 @@ impl Execution<'_> {
         }
         match (routine.kind, routine.language) {
             (RoutineKind::Aggregate, _) => {
-                let zone = self.cluster.schema().time_zone();
-                routine.aggregate.iter().try_for_each(|aggregate| initial_state(aggregate, zone).map(drop))?
+                let schema = self.cluster.schema();
+                routine.aggregate.iter().try_for_each(|aggregate| initial_state(aggregate, &*schema).map(drop))?
             }
             (RoutineKind::Function, _) => return self.validate_function(routine).await,
             (RoutineKind::Procedure, Language::Lua) => self.check_lua(&Arc::new(routine.clone())).await?,
@@ -64,7 +66,8 @@ impl Execution<'_> {
             if self.reads_other_rows(&default) || ExprRewriteHazards::of(&default, &|_| false).returns_rows {
                 return Err(invalid(format!("the DEFAULT of parameter \"{}\" is not a single value", parameter.name)));
             }
-            let mut query = select_expression(convert_to_type(default, parameter.ty)?)?;
+            let convert = if schema.uses_binder() { cast } else { convert_to_type };
+            let mut query = select_expression(convert(default, parameter.ty)?)?;
             nextval::reject_temporary_sequences(&query, &routine.name)?;
             overloads::choose_in_statement(&mut query, &[], &*schema)?;
             needs.extend(rights::required_rights(&Statement::Query(query.clone()), &*schema)?);
@@ -156,6 +159,9 @@ impl Execution<'_> {
         let (engine, schema) = (&self.executor.engine, self.cluster.schema());
         // Authorize before planning, because planning may run subqueries.
         self.cluster.authorize(&routine.needs)?;
+        if schema.uses_binder() {
+            return self.plan_body(routine).await;
+        }
         let samples: Vec<Expr> = routine.inputs().map(|input| literal::expression(&sample_value(input.ty))).collect();
         let Some(FunctionCall { name, mut body, arguments }) = expand_call(routine, samples, &*schema)? else {
             return Ok(());
@@ -164,17 +170,57 @@ impl Execution<'_> {
         nextval::stub_nextval(&mut body, &*schema)?;
         views::expand(&mut body, &*schema)?;
         let found = engine.resolve(&*schema, &mut body.clone())?.len();
-        let columns = match ResultShape::of(routine, &*schema)? {
-            ResultShape::Row(columns) => columns,
-            ResultShape::Scalar(ty) => vec![("value".into(), ty)],
-            ResultShape::Void | ResultShape::AnyRow => return Ok(()),
-        };
-        if found != columns.len() {
-            return Err(column_count_error(found, columns.len()).with_sqlstate(sqlstate::INVALID_FUNCTION_DEFINITION));
-        }
+        let Some(columns) = declared_columns(routine, found, &*schema)? else { return Ok(()) };
         let call = FunctionCall { name, body: with_columns(*body, &columns)?, arguments };
         let items = columns.iter().map(|(name, _)| SelectItem::UnnamedExpr(column("f", name))).collect();
         let probe = views::with_limit_zero(&select(items, vec![without_joins(call.into_table(alias("f")))], None))?;
         engine.query(self.cluster, self.query_request(probe)).await.map(drop)
     }
+
+    /// Has the binder plan the query of a function, and the casts of its columns to those of the result.
+    async fn plan_body(&self, routine: &Routine) -> Result<()> {
+        let (engine, schema) = (&self.executor.engine, self.cluster.schema());
+        let Some(mut body) = inlinable_query(routine, &*schema)? else { return Ok(()) };
+        walk::change(&mut body, &mut SampleArguments(routine))?;
+        let probe = |items, known_as| {
+            views::with_limit_zero(&select(items, vec![without_joins(derived_table((*body).clone(), known_as))], None))
+        };
+        let all = probe(vec![SelectItem::Wildcard(WildcardAdditionalOptions::default())], alias("f"))?;
+        let found = engine.fields(&schema, &all)?.len();
+        let Some(columns) = declared_columns(routine, found, &*schema)? else { return Ok(()) };
+        let (mut items, mut known_as) = (Vec::new(), alias("f"));
+        for (at, (_, ty)) in columns.into_iter().enumerate() {
+            let name = format!("c{at}");
+            items.push(SelectItem::UnnamedExpr(cast(column("f", &name), ty)?));
+            known_as.columns.push(TableAliasColumnDef { name: quoted(&name), data_type: None });
+        }
+        engine.fields(&schema, &*probe(items, known_as)?).map(drop)
+    }
+}
+
+/// Replaces the placeholders in the query of a function with values of its inputs' types.
+struct SampleArguments<'a>(&'a Routine);
+
+impl RewritingVisitor for SampleArguments<'_> {
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Some(input) = variable_of_placeholder(expr).and_then(|at| self.0.inputs().nth(at)) {
+            *expr = cast(literal::expression(&Value::Null), input.ty)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the columns of a function's result, if it declares them.
+///
+/// Errors: `InvalidStatement` unless they are as many as its query has `found`.
+fn declared_columns(routine: &Routine, found: usize, schema: &dyn Schema) -> Result<Option<Vec<(String, ColumnType)>>> {
+    let columns = match ResultShape::of(routine, schema)? {
+        ResultShape::Row(columns) => columns,
+        ResultShape::Scalar(ty) => vec![("value".into(), ty)],
+        ResultShape::Void | ResultShape::AnyRow => return Ok(None),
+    };
+    if found != columns.len() {
+        return Err(column_count_error(found, columns.len()).with_sqlstate(sqlstate::INVALID_FUNCTION_DEFINITION));
+    }
+    Ok(Some(columns))
 }

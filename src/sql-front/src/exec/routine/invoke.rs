@@ -33,7 +33,8 @@ use std::sync::Arc;
 
 impl Execution<'_> {
     /// Runs an interpreted function with one argument for each input parameter. `columns` are those of the result: one
-    /// for a scalar, none for void. Returns exactly one row unless the function returns a set.
+    /// for a scalar, none for void. Returns exactly one row unless the function returns a set. The binder's queries
+    /// pass and get the values of typed trees, and no row stands for NULL.
     ///
     /// Errors: those of its body, and of the conversions of its arguments and its result.
     pub(crate) fn call_function<'s>(
@@ -47,15 +48,16 @@ impl Execution<'_> {
                 let message = format!("function \"{}\" can be called only by a trigger", routine.sql_name());
                 return Err(Error::new(Code::Unsupported, message).with_hint("use it in CREATE TRIGGER"));
             }
+            let has_operands = self.cluster.schema().uses_binder();
             if routine.is_strict && arguments.iter().any(Value::is_null) {
-                return Ok(if routine.returns.is_set() { Vec::new() } else { vec![vec![Value::Null; columns.len()]] });
+                let has_no_row = routine.returns.is_set() || has_operands;
+                return Ok(if has_no_row { Vec::new() } else { vec![vec![Value::Null; columns.len()]] });
             }
             let scope = self.enter_routine(routine, RoutineEntry::Function).await?;
             let procedure = self.executor.procedure(routine, &*scope.execution("", &[]).cluster.schema())?;
             let mut cache = ExpressionCache::default();
             let mut interpreter = Interpreter::new(self, &scope, &procedure, &mut cache);
-            interpreter.set_arguments(arguments)?;
-            interpreter.run_function(columns).await
+            interpreter.run_function(arguments, columns, has_operands).await
         })
     }
 

@@ -4,14 +4,14 @@ use super::Interpreter;
 use super::assignments::record_of_datum;
 use super::memory::row_bytes;
 use crate::body::Expression;
-use crate::body::datum::{Datum, Record, Scalar, plain_type, unconstrained_type};
+use crate::body::datum::{Datum, PLAIN_NUMERIC, Record, Scalar, plain_type, unconstrained_type};
 use crate::expand::variables::Expected;
 use crate::routine::column_count_error;
 use crate::routine::compiled::StoredType;
-use crate::routine::operands::as_operand;
-use crate::routine::values::{as_column, read_row, row_type_of_result};
+use crate::routine::operands::{argument_of, as_operand};
+use crate::routine::values::{PADDED_SCALE, as_column, read_row, row_type_of_result};
 use model::msgpack::{Reader, write_array_len};
-use model::routine::{Language, Returns, RoutineKind};
+use model::routine::{Language, Returns, Routine, RoutineKind};
 use model::{Code, ColumnType, Error, Result, Value, sqlstate};
 use sql_cluster::result::{ResultColumns, RowSet, StatementResult};
 use sql_syntax::fold_case;
@@ -34,9 +34,31 @@ fn fields_of(record: &Record) -> Vec<Scalar> {
     (0..record.fields().len()).map(|at| record.field(at)).collect()
 }
 
+/// As in PostgreSQL, only the columns of a table or of a definition list keep their lengths and scales.
+fn keeps_modifiers(function: &Routine) -> bool {
+    match function.returns {
+        Returns::RowOf { .. } => true,
+        Returns::Record { .. } => function.outputs().next().is_none(),
+        _ => false,
+    }
+}
+
 impl Interpreter<'_> {
-    /// Runs a function. Returns exactly one row unless it returns a set.
-    pub async fn run_function(&mut self, columns: &[(String, ColumnType)]) -> Result<Vec<Vec<Value>>> {
+    /// Runs a function for a query. Returns exactly one row unless it returns a set. With `has_operands`, the arguments
+    /// and the results are the values of typed trees.
+    pub async fn run_function(
+        &mut self,
+        arguments: Vec<Value>,
+        columns: &[(String, ColumnType)],
+        has_operands: bool,
+    ) -> Result<Vec<Vec<Value>>> {
+        if has_operands {
+            let typed = arguments.into_iter().zip(self.routine.inputs()).map(|(value, it)| argument_of(value, it.ty));
+            self.set_typed_arguments(typed.collect::<Result<Vec<_>>>()?.into_iter())?;
+        } else {
+            self.set_arguments(arguments)?;
+        }
+        self.result.is_operand = has_operands;
         self.run_with_result(columns).await?;
         Ok(std::mem::take(&mut self.result.values))
     }
@@ -178,7 +200,19 @@ impl Interpreter<'_> {
         if !self.result.is_operand {
             return as_column(self.assigned_value(scalar, &plain_type(ty))?, ty);
         }
-        let Scalar { value, ty } = self.assigned_scalar(scalar, &unconstrained_type(ty))?;
+        let declared = match scalar.value {
+            _ if ty != PLAIN_NUMERIC && keeps_modifiers(self.routine) => plain_type(ty),
+            // The binder's queries give a quotient more places than a variable would keep.
+            Value::Decimal(number)
+                if number.scale > PADDED_SCALE
+                    && matches!(ty, ColumnType::Decimal { .. })
+                    && self.schema().uses_binder() =>
+            {
+                return Ok(scalar.value);
+            }
+            _ => unconstrained_type(ty),
+        };
+        let Scalar { value, ty } = self.assigned_scalar(scalar, &declared)?;
         as_operand(Cow::Owned(value), ty).map(Cow::into_owned)
     }
 

@@ -27,6 +27,23 @@ impl NeededDigits {
         }
     }
 
+    /// Like `with`, for a NUMERIC of the binder, which is a text if no decimal holds it.
+    #[must_use]
+    pub fn with_numeric(self, value: &Value) -> Self {
+        match value {
+            Value::Text(text) => {
+                let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+                let count = |digits: &str| digits.len().min(DECIMAL_PRECISION_MAX.into()) as u8;
+                Self {
+                    whole: self.whole.max(count(whole.trim_start_matches(['-', '0']))),
+                    fraction: self.fraction.max(count(fraction.trim_end_matches('0'))),
+                }
+            }
+            Value::Array(items) => items.iter().fold(self, Self::with_numeric),
+            other => self.with(other),
+        }
+    }
+
     /// Returns the type with the nearest scale that holds all the values.
     pub fn adjust(self, ty: ColumnType) -> ColumnType {
         match ty {

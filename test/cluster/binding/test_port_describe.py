@@ -52,7 +52,7 @@ WRITES = [
     "UPDATE parcel SET sent = seen, note = seen, stops = ARRAY[]::text[] WHERE id = 1",
     "UPDATE parcel SET sent = '04/05/2025', seen = '04/05/2025 10:00' WHERE id = 2 RETURNING seen - sent",
     "UPDATE parcel SET fee = fee * 2 WHERE id = 2 RETURNING fee, fee + 1, fee::text, cardinality(refs)",
-    "INSERT INTO parcel (id, note, fee) VALUES (3, 1 + 1, 1 / 4.0), (4, 'a' || 'b', 2::float8 / 8)",
+    "INSERT INTO parcel (id, note, fee) VALUES (3, 1 + 1, 1 - 0.75), (4, 'a' || 'b', 2::float8 / 8)",
     "INSERT INTO parcel (id, fee) VALUES (1, 3) ON CONFLICT (id) DO UPDATE SET note = parcel.fee * excluded.fee",
     "WITH w AS (UPDATE parcel SET code = 'z' RETURNING *) SELECT fee / 4, code, refs FROM w ORDER BY id",
     "SELECT * FROM parcel ORDER BY id",
@@ -122,7 +122,7 @@ def test_assignments_convert_as_in_postgresql(sessions, executor):
 
 def test_a_new_table_has_the_types_of_its_query(sessions):
     for connection in sessions:
-        connection.execute("CREATE TABLE parcel_copy AS SELECT id, label, weight, gross FROM heavy_parcel"
-                           " NATURAL JOIN parcel")  # fmt: skip
+        connection.execute("CREATE TABLE parcel_copy AS SELECT * FROM heavy_parcel NATURAL JOIN parcel")
+        connection.execute("ALTER TABLE parcel_copy DROP COLUMN gross")
     ours, theirs = (description(connection, "SELECT * FROM parcel_copy") for connection in sessions)
     assert ours == theirs

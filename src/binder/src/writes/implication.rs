@@ -69,7 +69,7 @@ fn flag_test(condition: &Expr) -> (&Expr, bool) {
 }
 
 impl Binder<'_> {
-    pub(super) fn implies(&mut self, fact: &Expr, goal: &Expr) -> bool {
+    pub(crate) fn implies(&mut self, fact: &Expr, goal: &Expr) -> bool {
         model::budget::checkpoint();
         match (&fact.operation, &goal.operation) {
             _ if flag_test(fact) == flag_test(goal) => true,

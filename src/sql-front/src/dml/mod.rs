@@ -39,6 +39,7 @@ mod row_by_row;
 mod select;
 mod values;
 mod whole_rows;
+mod wide_numbers;
 
 pub(super) use arbiter::{Arbiter, changed_twice_error};
 pub use attempts::Attempts;
@@ -238,8 +239,12 @@ impl DmlExecution<'_> {
             return Err(wrong_width_error(found, targets.len()));
         }
         let (columns, mut rows) = (stream.columns().to_vec(), Vec::new());
-        let casts = SourceCasts::new(&stream.stored_types(), targets);
+        let (sources, uses_binder) = (stream.stored_types(), self.cluster.schema().uses_binder());
+        let casts = SourceCasts::new(&sources, targets);
         while let Some(mut batch) = stream.next_values().await? {
+            if uses_binder {
+                batch.iter_mut().try_for_each(|row| wide_numbers::round_row(row, &sources, targets))?;
+            }
             batch.iter_mut().try_for_each(|row| casts.apply(row))?;
             batch.iter_mut().try_for_each(|row| parse_timestamptz_columns(row, &columns, self.zone))?;
             rows.extend(batch);

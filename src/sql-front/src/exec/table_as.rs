@@ -1,5 +1,7 @@
 //! Executes CREATE TABLE AS, as a CREATE TABLE and an INSERT.
 
+mod measured;
+
 use crate::exec::Execution;
 use crate::exec::unfinished::{UndoOnDrop, undo_deadline};
 use crate::expand::views;
@@ -7,11 +9,13 @@ use crate::parse::parse_in_path;
 use crate::queries::QueryRequest;
 use crate::rights::required_rights;
 use crate::statement::{Insert, InsertSource, OnConflict, SchemaAction, Statement};
+use measured::MeasuredRows;
 use model::namespace::SearchPath;
 use model::routine::Language;
 use model::temporary::is_temporary;
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange};
+use postgres::types::{Field, NO_MODIFIER, Type};
 use sql_cluster::Schema;
 use sql_syntax::Name;
 use sql_syntax::parts::quoted_text;
@@ -51,23 +55,27 @@ impl Execution<'_> {
         let probe = views::with_limit_zero(&*self.bind_query(query).await?)?;
         // A quotient is rounded already, and its exact product would leave two digits before the point.
         let prefers_exact_products = !has_division(&probe)?;
+        let schema = self.cluster.schema();
+        let fields = if schema.uses_binder() { self.executor.engine.fields(&schema, &probe)? } else { Vec::new() };
         let request = QueryRequest { prefers_exact_products, ..self.query_request(probe) };
         let mut stream = self.executor.engine.query(self.cluster, request).await?;
         let insert = insert_of(name, query);
         let statement = Statement::Insert(insert.clone());
         let is_filled = *with_data && !self.cluster.schema().has_relation(&name.text);
-        let runs_first = is_filled && stream.stored_types().into_iter().flatten().any(is_wide);
+        let is_measured = fields.iter().zip(stream.stored_types()).any(|(field, ty)| has_own_scales(field, ty));
+        let runs_first = is_filled && (is_measured || stream.stored_types().into_iter().flatten().any(is_wide));
         let source = self.dml_execution(&statement);
         if runs_first {
             let request = source.request(self.bind_query(query).await?);
             stream =
                 self.executor.engine.query(self.cluster, QueryRequest { prefers_exact_products, ..request }).await?;
         }
-        let found = stream
-            .columns()
-            .iter()
-            .map(|column| column.name.as_str())
-            .zip(with_declared_scale(stream.stored_types(), query));
+        if runs_first && is_measured {
+            stream = Box::new(MeasuredRows::read(stream).await?);
+        }
+        let types = with_declared_scale(stream.stored_types(), query, schema.uses_binder()).into_iter().enumerate();
+        let types = types.map(|(at, ty)| ty.map(|ty| type_text(ty, fields.get(at))));
+        let found = stream.columns().iter().map(|column| column.name.as_str()).zip(types);
         let schema = self.cluster.schema();
         let definition = definition(&qualified_name(name, &*schema), columns, found.collect(), clauses)?;
         // The types of the columns have their stored names.
@@ -140,19 +148,36 @@ fn has_division(query: &Query) -> Result<bool> {
     walk::read(query, &mut search).map(|()| search.0)
 }
 
+/// Whether the binder computes a NUMERIC whose values may have different scales.
+fn has_own_scales(field: &Field, stored: Option<ColumnType>) -> bool {
+    field.modifier == NO_MODIFIER && !field.is_padded && stored.map(ColumnType::scalar) == Type::NUMERIC.column_type()
+}
+
 fn is_wide(ty: ColumnType) -> bool {
     matches!(ty.scalar(), ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, scale: WIDE_SCALE_MIN.. })
+}
+
+/// Names the type of a new column. Only the binder's description has the lengths of strings and the precisions of times.
+fn type_text(stored: ColumnType, described: Option<&Field>) -> String {
+    let is_declarable = |field: &&Field| match field.ty.element().unwrap_or(field.ty) {
+        Type::VARCHAR | Type::VARBIT | Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ => true,
+        Type::BPCHAR | Type::BIT => field.modifier != NO_MODIFIER,
+        // A computed NUMERIC keeps the scale of its values, if they have one.
+        Type::NUMERIC => field.is_padded || has_own_scales(field, Some(stored)),
+        _ => false,
+    };
+    described.filter(is_declarable).map_or_else(|| stored.to_string(), |field| field.ty.format(field.modifier))
 }
 
 /// The text of a CREATE TABLE with the columns of a query.
 ///
 /// Errors: `InvalidStatement` for more names than columns, `Unsupported` for types that no column can have.
-fn definition(table: &str, names: &[Name], found: Vec<(&str, Option<ColumnType>)>, clauses: &str) -> Result<String> {
+fn definition(table: &str, names: &[Name], found: Vec<(&str, Option<String>)>, clauses: &str) -> Result<String> {
     if names.len() > found.len() {
         let message = format!("the query has {} columns, but {} are named", found.len(), names.len());
         return Err(Error::new(Code::InvalidStatement, message));
     }
-    let column = |(at, (inner, ty)): (usize, (&str, Option<ColumnType>))| {
+    let column = |(at, (inner, ty)): (usize, (&str, Option<String>))| {
         let name = names.get(at).map_or(inner, |name| name.text.as_str());
         let ty = ty.ok_or_else(|| {
             let message = format!("the type of \"{name}\" cannot be used for a table column");
@@ -171,7 +196,11 @@ fn qualified_name(stored: &Name, schema: &dyn Schema) -> String {
 
 /// Gives the columns that a query casts to NUMERIC at least the scale of a column that is declared so. The cast of a
 /// PostgreSQL client has the scale of its operand, and the column of `0::numeric` would round the rows that follow.
-fn with_declared_scale(mut types: Vec<Option<ColumnType>>, query: &Query) -> Vec<Option<ColumnType>> {
+fn with_declared_scale(
+    mut types: Vec<Option<ColumnType>>,
+    query: &Query,
+    uses_binder: bool,
+) -> Vec<Option<ColumnType>> {
     fn expr_of(item: &SelectItem) -> Option<&Expr> {
         match item {
             SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
@@ -183,11 +212,14 @@ fn with_declared_scale(mut types: Vec<Option<ColumnType>>, query: &Query) -> Vec
     let leading = (0..types.len()).zip(select.projection.iter().map_while(expr_of));
     let trailing = (0..types.len()).rev().zip(select.projection.iter().rev().map_while(expr_of));
     for (at, expr) in leading.chain(trailing) {
-        if let (Expr::Cast { data_type, .. }, Some(ColumnType::Decimal { scale, .. })) = (expr, &mut types[at])
+        if let (Expr::Cast { data_type, .. }, Some(ColumnType::Decimal { precision, scale })) = (expr, &mut types[at])
             && is_plain_numeric(data_type)
             && let Ok(ColumnType::Decimal { scale: declared, .. }) = column_type(data_type)
         {
             *scale = declared.max(*scale);
+            if uses_binder {
+                *precision = DECIMAL_PRECISION_MAX;
+            }
         }
     }
     types

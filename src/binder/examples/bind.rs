@@ -28,6 +28,7 @@ fn entries() -> serde_json::Value {
             "defaults": signature.parameters.iter().filter(|it| it.default.is_some()).count(),
             "volatility": format!("{:?}", entry.volatility),
             "is_strict": entry.is_strict,
+            "is_lenient": entry.is_lenient,
         })
     };
     scalar::builtins().entries().iter().map(describe).collect()

@@ -2,6 +2,7 @@
 
 use crate::Binder;
 use crate::errors::{AMBIGUOUS_ALIAS, at, invalid, malformed, unsupported};
+use crate::expressions::reads_any;
 use crate::queries::Lockable;
 use crate::relation::{AggregateCall, Computed, Output, WindowCall};
 use model::error::closest_name;
@@ -86,11 +87,15 @@ pub struct Level<'a> {
     pub keyed_tables: Vec<KeyedColumns>,
     pub lockable: Lockable,
     pub clause: Clause,
+    /// Whether it has GROUP BY or DISTINCT, whose keys are compared with other expressions.
+    pub has_keys: bool,
     pub named_windows: &'a [ast::NamedWindowDefinition],
     /// The calls that have been taken out of expressions, which read their results as columns.
     pub aggregates: Vec<Computed<AggregateCall>>,
     pub windows: Vec<Computed<WindowCall>>,
     pub set_calls: Vec<Computed>,
+    /// The items with AS, whose names a lenient catalog allows in expressions of HAVING, QUALIFY and ORDER BY.
+    pub aliases: Vec<Output>,
 }
 
 #[derive(Clone, Copy)]
@@ -209,8 +214,25 @@ impl<'a> Binder<'a> {
             (None, Ok(_)) => self.row_of(&[ident]),
             (None, Err(error)) if error.sqlstate() == AMBIGUOUS_ALIAS => Err(error),
             (None, Err(_)) if is_default_keyword(ident) => Err(malformed("DEFAULT is not allowed in this place")),
-            (None, Err(_)) => Err(no_such_column(&name, exposed_columns(&self.level.items).map(|it| it.name.as_str()))),
+            // The parser takes this keyword for a name.
+            (None, Err(_)) if name == "current_schema" && self.catalog.is_lenient() => self.call(&name, []),
+            (None, Err(_)) => self.aliased_value(&name),
         }
+    }
+
+    fn aliased_value(&mut self, name: &str) -> Result<Expr> {
+        let Level { aliases, items, clause, aggregates, windows, set_calls, .. } = &self.level;
+        let is_computed_yet = |value: &Expr| match clause {
+            Clause::Select => true,
+            Clause::Having | Clause::WindowDefinition => !reads_any(value, windows) && !reads_any(value, set_calls),
+            _ => !reads_any(value, windows) && !reads_any(value, set_calls) && !reads_any(value, aggregates),
+        };
+        let mut named = aliases.iter().filter(|alias| alias.name == name);
+        let value = match (named.next(), named.next()) {
+            (Some(alias), None) if is_computed_yet(&alias.value) => alias.value.clone(),
+            _ => return Err(no_such_column(name, exposed_columns(items).map(|it| it.name.as_str()))),
+        };
+        self.count_nodes(value.nodes().count()).map(|()| value)
     }
 
     fn qualified_name(&mut self, table: &[&Ident], name: &str) -> Result<Expr> {

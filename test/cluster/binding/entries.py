@@ -30,7 +30,8 @@ FLAGS = ["returns_set", "is_variadic", "names", "defaults", "is_strict", "volati
 
 def differences(binder, reference):
     """Yields a line for each entry that differs, and for each missing overload of a name that either side has."""
-    ours = {entry["id"]: entry for entry in binder.request("ENTRIES") if entry["kind"] != "Syntax"}
+    # A lenient entry counts as absent, so one that PostgreSQL has is reported as missing.
+    ours = {it["id"]: it for it in binder.request("ENTRIES") if it["kind"] != "Syntax" and not it.get("is_lenient")}
     names = {signature.name for signature in signatures.read(reference)} | {id_.partition("(")[0] for id_ in ours}
     for [text] in reference.rows(CATALOG):
         theirs = json.loads(text)

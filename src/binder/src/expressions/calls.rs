@@ -3,18 +3,18 @@
 use super::casts::{base_named, time_precision};
 use super::comparisons::Operand;
 use super::conditionals::CONDITIONALS;
-use super::is_repeatable;
 use super::literals::untyped;
 use crate::coercion::can_coerce;
 use crate::errors::{at, invalid, malformed, refuse_present, unsupported};
-use crate::overloads::{Arguments, resolve_function};
+use crate::overloads::Arguments;
 use crate::relation::{Computed, SubqueryKind};
 use crate::scope::{Clause, folded, idents};
 use crate::{Binder, Domain};
 use model::{Code, Error, Result, Value, sqlstate};
 use scalar::table::{CastContext, Kind};
-use scalar::{Base, Expr, Modifier, Type, builtins};
-use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments, Spanned};
+use scalar::{Base, Expr, Modifier, Operation, Type, builtins};
+use sql_syntax::extension_calls::ExtensionCall;
+use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments, NullTreatment, Spanned};
 use std::sync::Arc;
 
 /// The keywords that are casts of `now()`.
@@ -57,36 +57,45 @@ pub fn check_plain_call(function: &ast::Function, name: &str) -> Result<()> {
     Ok(())
 }
 
-fn is_aggregate_or_window(name: &str) -> bool {
-    builtins()
-        .by_name(name)
-        .any(|entry| matches!(entry.kind, Kind::Aggregate | Kind::OrderedSetAggregate | Kind::Window))
-}
-
 impl<'a> Binder<'a> {
+    fn is_aggregate_or_window(&self, name: &str) -> bool {
+        let mut entries = builtins().by_name(name).chain(builtins().lenient_by_name(name));
+        entries.any(|entry| {
+            matches!(entry.kind, Kind::Aggregate | Kind::OrderedSetAggregate | Kind::Window)
+                && (!entry.is_lenient || self.catalog.is_lenient())
+        })
+    }
+
+    /// `digest` needs pgcrypto for some algorithms.
+    pub(super) fn check_digest(&self, written: &ast::Expr, call: Expr) -> Result<Expr> {
+        if matches!(call.operation, Operation::Call(entry) if entry.signature.name == "digest")
+            && let Some(written) = ExtensionCall::of(written)
+        {
+            written.check_installed(|extension| self.catalog.has_extension(extension))?;
+        }
+        Ok(call)
+    }
+
     pub(super) fn function(&mut self, function: &'a ast::Function) -> Result<Expr> {
         self.any_call(function).map_err(|error| at(function.name.span())(error))
     }
 
     fn any_call(&mut self, function: &'a ast::Function) -> Result<Expr> {
+        let skipping = self.name_ignoring_nulls(function);
+        let respects_nulls = self.catalog.is_lenient() && function.null_treatment == Some(NullTreatment::RespectNulls);
         refuse_present([
             (function.parameters != FunctionArguments::None, "a second list of arguments"),
-            (function.null_treatment.is_some(), "IGNORE NULLS or RESPECT NULLS"),
+            (
+                function.null_treatment.is_some() && skipping.is_none() && !respects_nulls,
+                "IGNORE NULLS or RESPECT NULLS",
+            ),
         ])?;
         let routines = self.catalog.routines(&function.name)?;
         if !routines.is_empty() {
-            let name = function.name.to_string();
-            check_plain_call(function, &name)?;
-            let arguments = self.arguments(argument_list(function)?)?;
-            let call = self.routine_call(&name, &routines, arguments)?;
-            if matches!(call.ty, Type::Base(Base::RECORD, _)) {
-                let error = unsupported("a record without declared columns outside FROM");
-                return Err(error.with_hint("call the function in FROM, and list its columns"));
-            }
-            return self.value_of_call(call);
+            return self.user_call(function, &routines);
         }
-        let name = function_name(&function.name)?;
-        if is_aggregate_or_window(&name) {
+        let name = skipping.map_or_else(|| self.builtin_name_in_expression(&function.name), Ok)?;
+        if self.is_aggregate_or_window(&name) {
             return self.aggregate_or_window(&name, function);
         }
         let call = match &function.args {
@@ -100,6 +109,13 @@ impl<'a> Binder<'a> {
         self.value_of_call(call)
     }
 
+    /// The name of the entries for a window function with IGNORE NULLS.
+    fn name_ignoring_nulls(&self, function: &ast::Function) -> Option<String> {
+        (function.null_treatment? == NullTreatment::IgnoreNulls).then_some(())?;
+        let name = format!("{}_ignoring_nulls", function_name(&function.name).ok()?);
+        self.is_aggregate_or_window(&name).then_some(name)
+    }
+
     /// Binds the call of a function that reads one row. It may return a set.
     pub(crate) fn plain_call(&mut self, name: &str, written: &'a [FunctionArg]) -> Result<Expr> {
         if let ("normalize", [FunctionArg::Unnamed(FunctionArgExpr::Expr(text)), FunctionArg::Unnamed(form)]) =
@@ -110,7 +126,15 @@ impl<'a> Binder<'a> {
             return self.call(name, [text, untyped(form.value.to_uppercase())]);
         }
         let mut arguments = self.arguments_of(name, written)?;
+        if let Some(call) = self.catalog_call(name, &mut arguments)? {
+            return Ok(call);
+        }
         if arguments.names.is_empty() && !arguments.is_variadic {
+            if self.catalog.is_lenient()
+                && let Some(call) = self.lenient_call(name, &mut arguments.values)?
+            {
+                return Ok(call);
+            }
             if CONDITIONALS.contains(&name) {
                 return self.conditional(name, arguments.values);
             }
@@ -125,7 +149,8 @@ impl<'a> Binder<'a> {
                 return self.constrained(value, domain.as_deref());
             }
         }
-        let resolved = resolve_function(name, &arguments)?;
+        let resolved =
+            self.choose_function(name, &mut arguments).map_err(|error| self.explain_unknown_name(name, error))?;
         if resolved.entry.kind != Kind::Function {
             return Err(invalid(sqlstate::GROUPING_ERROR, format!("{name} cannot be called in FROM")));
         }
@@ -133,7 +158,7 @@ impl<'a> Binder<'a> {
     }
 
     /// The target of a cast that is written as a call. A built-in function hides a user's type of its name.
-    fn type_called(&self, name: &str) -> Result<Option<(Type, Option<Arc<Domain>>)>> {
+    pub(super) fn type_called(&self, name: &str) -> Result<Option<(Type, Option<Arc<Domain>>)>> {
         Ok(match base_named(name) {
             Some(ty) => Some((ty, None)),
             None if builtins().by_name(name).next().is_some() => None,
@@ -180,7 +205,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Takes a set-returning call out of its expression.
-    fn value_of_call(&mut self, call: Expr) -> Result<Expr> {
+    pub(crate) fn value_of_call(&mut self, call: Expr) -> Result<Expr> {
         if !self.result_shape(&call).is_set {
             return Ok(call);
         }
@@ -188,7 +213,7 @@ impl<'a> Binder<'a> {
             return Err(unsupported(format_args!("a set-returning function in {}", self.level.clause.name())));
         }
         // A key of GROUP BY means the equal call in the select list, even a volatile one.
-        let may_share = self.level.clause == Clause::GroupBy || is_repeatable(&call);
+        let may_share = self.level.clause == Clause::GroupBy || self.is_stable(&call);
         if let Some(equal) = self.level.set_calls.iter().find(|it| may_share && it.value == call) {
             return Ok(self.column(equal.column));
         }

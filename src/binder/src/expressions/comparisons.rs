@@ -113,8 +113,15 @@ impl<'a> Binder<'a> {
         if pairs.is_empty() {
             return self.operator(name, first);
         }
-        if first.iter().any(has_volatile_call) {
+        if first.iter().any(has_volatile_call) && !self.catalog.is_lenient() {
             return Err(unsupported("a volatile function in an ordering comparison of rows"));
+        }
+        if first.iter().any(|field| self.must_be_evaluated_once(field)) {
+            let fields = self.operator("=", first)?.operands;
+            let record = self.operand_as_value(Operand::Row(fields))?;
+            let parts = self.fields_of(&Expr::new(Operation::Subject, [], record.ty.clone()))?;
+            pairs.insert(0, [parts[0].value.clone(), parts[1].value.clone()]);
+            return Ok(Expr::predicate(Operation::With, [record, self.order_rows(pairs, name)?]));
         }
         let copies = [self.copy(&first[0])?, self.copy(&first[1])?];
         let (is_decided, is_equal) = (self.operator(&name[..1], first)?, self.operator("=", copies)?);
@@ -129,13 +136,24 @@ impl<'a> Binder<'a> {
         is_negated: bool,
     ) -> Result<Expr> {
         let (operation, names) = if is_negated { (Operation::Or, ["<", ">"]) } else { (Operation::And, [">=", "<="]) };
-        let value = self.operand(value)?;
-        let mut tests = Vec::new();
+        let (mut value, mut tests, mut subject) = (self.operand(value)?, Vec::new(), None);
+        if let Operand::Value(value) = &mut value
+            && self.must_be_evaluated_once(value)
+        {
+            subject = Some(std::mem::replace(value, Expr::new(Operation::Subject, [], value.ty.clone())));
+        }
         for (name, bound) in names.into_iter().zip(bounds) {
             let (value, bound) = (self.copy_operand(&value)?, self.operand(bound)?);
             tests.push(self.apply_binary(value, name, bound)?);
         }
-        Ok(Expr::predicate(operation, tests))
+        let test = Expr::predicate(operation, tests);
+        Ok(subject.into_iter().fold(test, |test, subject| Expr::predicate(Operation::With, [subject, test])))
+    }
+
+    /// PostgreSQL calls a volatile function for each comparison that a form stands for. Picodata never has.
+    fn must_be_evaluated_once(&self, expr: &Expr) -> bool {
+        let is_volatile = |node: &Expr| matches!(node.operation, Operation::Routine(_)) && !self.is_stable(node);
+        self.catalog.is_lenient() && (has_volatile_call(expr) || expr.nodes().any(is_volatile))
     }
 
     /// The items that read no column of this level become one array of their common type, if they have one. Each other
@@ -186,6 +204,7 @@ impl<'a> Binder<'a> {
     }
 
     fn compare_with_array(&mut self, left: Expr, name: &str, array: Expr, quantifier: Quantifier) -> Result<Expr> {
+        let array = crate::coercion::vector_as_array(array)?;
         let needs = |what: &str| invalid(sqlstate::WRONG_OBJECT_TYPE, format!("ANY and ALL need {what}"));
         let element = if array.ty.is_unknown() { Some(&array.ty) } else { array.ty.element() };
         let resolved = resolve_operator(name, &[&left.ty, element.ok_or_else(|| needs("an array or a subquery"))?])?;

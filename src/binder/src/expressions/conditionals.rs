@@ -38,6 +38,10 @@ impl<'a> Binder<'a> {
             operands.push(self.expr(result)?);
         }
         let mut otherwise = otherwise.map_or(Ok(Expr::constant(Value::Null, Type::UNKNOWN)), |it| self.expr(it))?;
+        self.mix_with_strings(
+            [&mut otherwise].into_iter().chain(operands.iter_mut().skip(1).step_by(2)).collect(),
+            "CASE",
+        )?;
         // PostgreSQL looks at ELSE first, which decides between types that convert both ways.
         let ty = self.unify([&mut otherwise].into_iter().chain(operands.iter_mut().skip(1).step_by(2)), "CASE")?;
         operands.push(otherwise);
@@ -56,6 +60,7 @@ impl<'a> Binder<'a> {
         if values.is_empty() {
             return Err(wrong_count());
         }
+        self.mix_with_strings(values.iter_mut().collect(), &form)?;
         let ty = self.unify(&mut values, &form)?;
         if name == "coalesce" {
             let coalesce = Expr::new(Operation::Coalesce, values, ty);

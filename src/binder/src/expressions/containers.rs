@@ -30,7 +30,7 @@ fn declared_fields(record: &Type) -> Result<&[Field]> {
     }
 }
 
-fn field(record: Expr, name: &str) -> Result<Expr> {
+pub(super) fn field(record: Expr, name: &str) -> Result<Expr> {
     let fields = declared_fields(&record.ty)?;
     let position = fields.iter().position(|field| field.name == name);
     let position = position.ok_or_else(|| no_such_column(name, fields.iter().map(|field| field.name.as_str())))?;
@@ -54,11 +54,14 @@ impl<'a> Binder<'a> {
                     items.into_iter().map(|it| self.coerce(it, ty, CastContext::Explicit)).collect::<Result<_>>()?;
                 ty.clone()
             }
-            None if items.is_empty() => {
+            None if items.is_empty() && !self.catalog.is_lenient() => {
                 let error = invalid(sqlstate::INDETERMINATE_DATATYPE, "cannot determine type of empty array");
                 return Err(error.with_hint("add a cast, as in ARRAY[]::integer[]"));
             }
-            None => self.unify(&mut items, "ARRAY")?,
+            None => {
+                self.mix_with_strings(items.iter_mut().collect(), "ARRAY")?;
+                self.unify(&mut items, "ARRAY")?
+            }
         };
         array_constructor(items, ty)
     }
@@ -145,6 +148,15 @@ impl<'a> Binder<'a> {
                 [Ok(container)].into_iter().chain(keys).collect::<Result<_>>()?,
                 ty,
             );
+        }
+        if let [Subscript::Index { index }] = subscripts
+            && self.catalog.is_lenient()
+            && super::lenient::has_named_parts(&container)
+        {
+            return self.expr(index).and_then(|key| self.named_part(container, key));
+        }
+        if ty.base().is_vector() || ty.base() == Base::NAME {
+            return self.subscript_from_zero(container, subscripts);
         }
         let element = ty.element().ok_or_else(|| mismatch(format!("cannot subscript type {ty}")))?;
         if subscripts.len() > model::array::DIMENSIONS_MAX {

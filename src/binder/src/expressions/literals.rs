@@ -70,6 +70,9 @@ impl<'a> Binder<'a> {
         let position = number.and_then(|number| usize::from(number).checked_sub(1));
         let position =
             position.ok_or_else(|| invalid(sqlstate::UNDEFINED_PARAMETER, format!("there is no parameter {name}")))?;
+        if let Some(argument) = self.inlined_argument(position) {
+            return argument;
+        }
         self.parameters.resize(self.parameters.len().max(position + 1), Type::UNKNOWN);
         Ok(Expr::new(Operation::Parameter(position), [], self.parameters[position].clone()))
     }

@@ -3,24 +3,27 @@
 mod aggregates;
 mod calls;
 mod casts;
+mod catalog_calls;
 mod comparisons;
 mod conditionals;
 mod containers;
 mod keyword_calls;
+mod lenient;
 mod literals;
+mod names;
 mod sequences;
 mod subqueries;
 mod windows;
 
 pub use calls::{argument_list, check_plain_call, function_name, is_keyword};
 pub use keyword_calls::trim_function;
+pub use literals::untyped;
 
 use crate::Binder;
 use crate::errors::{mismatch, unsupported};
 use crate::relation::{Computed, SubqueryKind};
 use comparisons::Quantifier;
 use model::Result;
-use scalar::table::Volatility;
 use scalar::types::Category;
 use scalar::{Expr, Operation, Type};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
@@ -37,11 +40,6 @@ pub fn reads_any<T>(expr: &Expr, calls: &[Computed<T>]) -> bool {
     // Columns get rising numbers, so the calls are sorted.
     let is_listed = |id| calls.binary_search_by_key(&id, |call| call.column).is_ok();
     !calls.is_empty() && expr.nodes().any(|node| matches!(node.operation, Operation::Column(id) if is_listed(id)))
-}
-
-/// Whether two equal expressions may be computed once.
-fn is_repeatable(expr: &Expr) -> bool {
-    expr.volatility() < Volatility::Volatile
 }
 
 fn operator_name(operator: &BinaryOperator) -> String {
@@ -83,6 +81,12 @@ impl<'a> Binder<'a> {
                 array: false,
                 format: None,
             } => self.cast(expr, data_type),
+            E::Cast { kind: ast::CastKind::TryCast, expr, data_type, array: false, format: None }
+                if self.catalog.is_lenient() =>
+            {
+                self.try_cast(expr, data_type)
+            }
+            E::Prefixed { .. } => self.stored_value(expr),
             E::Collate { expr, collation } => self.collated(expr, collation),
             E::UnaryOp { op, expr: operand } => {
                 literals::signed_number(expr).unwrap_or_else(|| self.prefixed(*op, operand))
@@ -120,7 +124,7 @@ impl<'a> Binder<'a> {
             E::Array(array) => self.array(array, None),
             E::Tuple(_) => self.operand(expr).and_then(|row| self.operand_as_value(row)),
             E::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain),
-            E::Function(function) => self.function(function),
+            E::Function(function) => self.function(function).and_then(|call| self.check_digest(expr, call)),
             _ => self.keyword_call(expr),
         }
     }

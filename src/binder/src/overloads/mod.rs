@@ -1,14 +1,16 @@
 //! Finds the overload that a call or an operator means, and converts the arguments for it.
 
+mod lenient;
 mod polymorphism;
 mod ranking;
 mod routines;
 
+pub use lenient::is_temporal;
 pub use polymorphism::array_of;
 pub use routines::{ResultShape, RoutineDescription, RoutineParameter};
 
 use crate::Binder;
-use crate::coercion::check_same_fields;
+use crate::coercion::{array_of_vector, check_same_fields, with_printed_names};
 use crate::errors::{invalid, unsupported};
 use model::{Code, Error, Result, Value, sqlstate};
 use polymorphism::Substitution;
@@ -83,7 +85,12 @@ fn resolve<T>(
 ) -> Result<Resolved<T>> {
     const HINT: &str = "check the arguments, or add explicit casts";
     let missing = || Error::new(Code::NoSuchFunction, format!("{} does not exist", call())).with_hint(HINT);
-    let fitting: Vec<_> = candidates.filter(|it| Substitution::find(&it.patterns, types).is_some()).collect();
+    let (fitting, others): (Vec<_>, Vec<_>) = candidates.partition(|it| Substitution::find(&it.patterns, types).is_some());
+    // `int2vector` and `oidvector` stand for arrays where no overload takes them as they are.
+    if fitting.is_empty() && types.iter().any(|ty| ty.base().is_vector()) {
+        let arrays: Vec<Type> = types.iter().map(|ty| array_of_vector(ty).unwrap_or_else(|| (*ty).clone())).collect();
+        return resolve(others.into_iter(), &arrays.iter().collect::<Vec<_>>(), call);
+    }
     if fitting.is_empty() {
         return Err(missing());
     }
@@ -147,19 +154,21 @@ pub fn array_constructor(items: Vec<Expr>, ty: Type) -> Result<Expr> {
 
 impl Binder<'_> {
     pub(crate) fn operator<const N: usize>(&mut self, name: &str, operands: [Expr; N]) -> Result<Expr> {
-        let resolved = resolve_operator(name, &operands.each_ref().map(|operand| &operand.ty))?;
+        let mut arguments = Arguments { values: operands.into(), ..Arguments::default() };
+        let resolved = self.choose(name, true, &mut arguments)?;
         // PostgreSQL inlines these, so that `text || integer` is immutable.
         if matches!(resolved.entry.id.as_str(), "||(text,anynonarray)" | "||(anynonarray,text)") {
-            let values = operands.into_iter().map(|it| self.coerce(it, &Type::TEXT, CastContext::Explicit));
+            let values = arguments.values.into_iter().map(|it| self.coerce(it, &Type::TEXT, CastContext::Explicit));
             return syntax_call("||(text,text)", values.collect::<Result<_>>()?, Type::TEXT);
         }
-        self.apply(resolved, Arguments { values: operands.into(), ..Arguments::default() })
+        self.apply(resolved, arguments)
     }
 
     /// Builds the call of a scalar function that a syntax stands for.
     pub(crate) fn call(&mut self, name: &str, values: impl Into<Vec<Expr>>) -> Result<Expr> {
-        let arguments = Arguments { values: values.into(), ..Arguments::default() };
-        self.apply(resolve_function(name, &arguments)?, arguments)
+        let mut arguments = Arguments { values: values.into(), ..Arguments::default() };
+        let resolved = self.choose_function(name, &mut arguments)?;
+        self.apply(resolved, arguments)
     }
 
     pub(crate) fn apply(&mut self, resolved: Resolved, arguments: Arguments) -> Result<Expr> {
@@ -168,8 +177,9 @@ impl Binder<'_> {
             let text = signature.parameters[position].default.clone();
             Ok(Expr::constant(text.map_or(Value::Null, Value::Text), Type::UNKNOWN))
         };
-        let operands = self.operands(&resolved, signature, arguments, &default)?;
-        Ok(Expr::new(Operation::Call(resolved.entry), operands, resolved.result))
+        let mut operands = self.operands(&resolved, signature, arguments, &default)?;
+        self.allow_either_dialect(resolved.entry, &mut operands)?;
+        Ok(Expr::new(Operation::Call(resolved.entry), with_printed_names(&signature.name, operands), resolved.result))
     }
 
     /// Returns one operand for each parameter, or several for `VARIADIC any`.

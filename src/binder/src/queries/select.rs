@@ -1,5 +1,5 @@
 //! Binds the clauses of a SELECT, and stacks their steps in the order in which they apply:
-//! FROM, WHERE, groups, HAVING, windows, set-returning calls, DISTINCT, ORDER BY, LIMIT.
+//! FROM, WHERE, groups, HAVING, windows, QUALIFY, set-returning calls, DISTINCT, ORDER BY, LIMIT.
 
 use super::order::{Tail, sort_key};
 use super::output_names::output_name;
@@ -11,6 +11,7 @@ use crate::scope::{Clause, folded};
 use model::{Result, sqlstate};
 use scalar::{Expr, Field, Operation};
 use sqlparser::ast::{self, AccessExpr, SelectItemQualifiedWildcardKind};
+use std::collections::BTreeSet;
 
 pub struct SelectItem<'a> {
     pub output: Output,
@@ -25,12 +26,13 @@ pub struct Results<'a> {
     order: Vec<SortKey>,
     distinct: Option<Vec<Expr>>,
     is_distinct_on: bool,
+    qualify: Option<Expr>,
 }
 
 impl Results<'_> {
     pub fn exprs_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
         let keys = self.order.iter_mut().map(|key| &mut key.value).chain(self.distinct.iter_mut().flatten());
-        self.items.iter_mut().map(|item| &mut item.output.value).chain(keys)
+        self.items.iter_mut().map(|item| &mut item.output.value).chain(keys).chain(&mut self.qualify)
     }
 }
 
@@ -46,7 +48,6 @@ fn check_clauses(select: &ast::Select) -> Result<()> {
         (!select.cluster_by.is_empty(), "CLUSTER BY"),
         (!select.distribute_by.is_empty(), "DISTRIBUTE BY"),
         (!select.sort_by.is_empty(), "SORT BY"),
-        (select.qualify.is_some(), "QUALIFY"),
         (select.flavor != ast::SelectFlavor::Standard, "FROM before SELECT"),
     ])
 }
@@ -73,19 +74,21 @@ impl<'a> Binder<'a> {
         let from = self.from(&select.from)?;
         let is_recursive = self.recursive_references() > recursions;
         self.level.named_windows = &select.named_window;
+        self.level.has_keys = select.distinct.is_some()
+            || matches!(&select.group_by, ast::GroupByExpr::Expressions(keys, _) if !keys.is_empty());
         self.level.clause = Clause::Select;
         let mut results = Results::default();
         for item in &select.projection {
             results.items.extend(self.select_item(item)?);
         }
-        let mut condition = |clause: Clause, written: &'a Option<ast::Expr>| {
-            written.as_ref().map(|it| self.in_clause(clause, |binder| binder.condition(it, clause.name()))).transpose()
-        };
-        let filtered = from.filtered(condition(Clause::Plain("WHERE"), &select.selection)?);
-        let having = condition(Clause::Having, &select.having)?;
+        let filtered = from.filtered(self.clause_condition(Clause::Plain("WHERE"), select.selection.as_ref())?);
+        self.note_aliases(select, &results.items, tail)?;
+        let having = self.clause_condition(Clause::Having, select.having.as_ref())?;
+        results.qualify = select.qualify.as_ref().map(|written| self.qualify(written)).transpose()?;
         let groups = self.in_clause(Clause::GroupBy, |binder| binder.group_by(&select.group_by, &mut results.items))?;
         self.order_by(tail, &mut results)?;
         self.distinct(select.distinct.as_ref(), &mut results)?;
+        self.level.aliases.clear();
         let limit = self.limit(tail)?;
         self.check_named_windows()?;
         if is_recursive && !self.level.aggregates.is_empty() {
@@ -94,7 +97,38 @@ impl<'a> Binder<'a> {
         self.level.lockable.obstacle = self.obstacle_to_locks(select, &results);
         let grouped = self.grouped(filtered, groups, having, &mut results)?;
         let windowed = grouped.then(Step::Window(std::mem::take(&mut self.level.windows)));
-        Ok(self.finish(windowed, results, limit))
+        Ok(self.finish(windowed.filtered(results.qualify.take()), results, limit))
+    }
+
+    fn clause_condition(&mut self, clause: Clause, written: Option<&'a ast::Expr>) -> Result<Option<Expr>> {
+        written.map(|it| self.in_clause(clause, |binder| binder.condition(it, clause.name()))).transpose()
+    }
+
+    fn note_aliases(&mut self, select: &ast::Select, items: &[SelectItem<'a>], tail: Tail<'a>) -> Result<()> {
+        if !self.catalog.is_lenient() || select.having.is_none() && select.qualify.is_none() && tail.order.is_none() {
+            return Ok(());
+        }
+        let alias = |it: &ast::SelectItem| match it {
+            ast::SelectItem::ExprWithAlias { alias, .. } => Some(folded(alias)),
+            _ => None,
+        };
+        let names: BTreeSet<String> = select.projection.iter().filter_map(alias).collect();
+        for Output { name, value } in items.iter().map(|it| &it.output).filter(|it| names.contains(&it.name)) {
+            let value = self.copy(value)?;
+            self.level.aliases.push(Output { name: name.clone(), value });
+        }
+        Ok(())
+    }
+
+    /// Filters by the results of window functions, as HAVING does by those of aggregates.
+    fn qualify(&mut self, written: &'a ast::Expr) -> Result<Expr> {
+        refuse_present([(!self.catalog.is_lenient(), "QUALIFY")])?;
+        let condition = self.condition(written, "QUALIFY")?;
+        refuse_present([(reads_any(&condition, &self.level.set_calls), "a set-returning function in QUALIFY")])?;
+        if self.level.windows.is_empty() {
+            return Err(malformed("QUALIFY needs a window function in the select list or in its condition"));
+        }
+        Ok(condition)
     }
 
     fn obstacle_to_locks(&self, select: &ast::Select, results: &Results<'a>) -> Option<&'static str> {
@@ -213,7 +247,7 @@ impl<'a> Binder<'a> {
 
     /// Keys become columns, so that an output which is a key has the value by which its row was sorted.
     fn finish(&mut self, mut relation: Relation, results: Results<'a>, limit: Step) -> Query {
-        let Results { items, mut order, mut distinct, is_distinct_on } = results;
+        let Results { items, mut order, mut distinct, is_distinct_on, .. } = results;
         // As in PostgreSQL, set-returning calls follow a sort that does not read them.
         let mut set_calls = std::mem::take(&mut self.level.set_calls);
         let has_ties = matches!(limit, Step::Limit { with_ties: true, .. });

@@ -13,6 +13,7 @@ mod extensions;
 mod formatting;
 mod inet;
 mod json;
+mod lenient;
 mod numbers;
 mod patterns;
 mod sequences;
@@ -39,6 +40,7 @@ pub fn builtins() -> &'static Table {
         formatting::register(&mut table);
         inet::register(&mut table);
         json::register(&mut table);
+        lenient::register(&mut table);
         numbers::register(&mut table);
         patterns::register(&mut table);
         sequences::register(&mut table);

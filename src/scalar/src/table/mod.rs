@@ -49,6 +49,8 @@ pub struct Entry {
     pub is_strict: bool,
     /// None if the executor supplies it, as for an aggregate or `nextval`.
     pub body: Option<Body>,
+    /// Whether PostgreSQL's catalog lacks it. Such an entry is tried only for a call that no other takes.
+    pub is_lenient: bool,
 }
 
 impl Entry {
@@ -98,8 +100,17 @@ impl Table {
         self.by_id.get(id).map(|position| &self.entries[*position])
     }
 
-    /// The overloads of a function or an operator.
+    /// The overloads of a function or an operator that PostgreSQL has.
     pub fn by_name(&self, name: &str) -> impl Iterator<Item = &Entry> + use<'_> {
+        self.overloads(name).filter(|entry| !entry.is_lenient)
+    }
+
+    /// The overloads that `by_name` leaves out.
+    pub fn lenient_by_name(&self, name: &str) -> impl Iterator<Item = &Entry> + use<'_> {
+        self.overloads(name).filter(|entry| entry.is_lenient)
+    }
+
+    fn overloads(&self, name: &str) -> impl Iterator<Item = &Entry> + use<'_> {
         self.by_name.get(name).into_iter().flatten().map(|position| &self.entries[*position])
     }
 
@@ -137,6 +148,13 @@ impl Table {
         self.add(kind, signature, None)
     }
 
+    /// Makes lenient the entries that `register` adds.
+    pub(crate) fn add_lenient(&mut self, register: impl FnOnce(&mut Self)) {
+        let start = self.entries.len();
+        register(self);
+        self.entries[start..].iter_mut().for_each(|entry| entry.is_lenient = true);
+    }
+
     /// The declarations are constants, so any test finds a malformed or repeated one.
     fn add(&mut self, kind: Kind, declaration: &str, body: Option<Body>) -> &mut Entry {
         let Some(signature) = Signature::parse(declaration) else { unreachable!("malformed: {declaration}") };
@@ -149,7 +167,8 @@ impl Table {
             (Kind::Cast(_) | Kind::Syntax, ..) => {}
             _ => self.by_name.entry(signature.name.clone()).or_default().push(position),
         }
-        self.entries.push(Entry { id, kind, signature, volatility: Volatility::Immutable, is_strict: true, body });
+        let volatility = Volatility::Immutable;
+        self.entries.push(Entry { id, kind, signature, volatility, is_strict: true, body, is_lenient: false });
         &mut self.entries[position]
     }
 }

@@ -55,7 +55,6 @@ pub mod ranks;
 pub mod regex;
 pub mod rounded_product;
 mod rows;
-mod rust_regex;
 pub mod series;
 pub mod server;
 pub mod session;

@@ -3,7 +3,6 @@
 
 use crate::errors::to_datafusion_error;
 use crate::functions::matches::{NUMBER, TEXT, coerce_prefix, number_at_least, start_offset};
-use crate::functions::rust_regex::RustRegex;
 use crate::functions::{Function, each_row, text, wrong_types_error};
 use crate::limits::check_budget;
 use crate::limits::value_size::{LimitedStringBuilder, check_room};
@@ -13,6 +12,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ScalarFunctionArgs, ScalarUDF};
 use model::{Code, Error, sqlstate};
 use scalar::posix::{self, Groups};
+use scalar::rust_regex::RustRegex;
 use sql_syntax::patterns::POSIX_MARK;
 use std::cell::Cell;
 use std::collections::hash_map::Entry;

@@ -4,6 +4,9 @@
 mod bodies;
 mod rows;
 
+pub(super) use bodies::body_of;
+pub(super) use rows::Rows;
+
 use crate::call::body;
 use crate::table::{Kind, Table};
 

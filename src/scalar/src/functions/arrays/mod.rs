@@ -9,7 +9,7 @@ mod search;
 use crate::call::{Argument, Call, Typed, from_value};
 use crate::errors::{data_error, type_mismatch, unsupported};
 use crate::table::Table;
-use crate::{Base, Type, array};
+use crate::{Type, array};
 use model::array::{DIMENSIONS_MAX, too_many_dimensions};
 use model::{Error, Result, Value, sqlstate};
 
@@ -67,7 +67,7 @@ fn null_error(what: &str) -> Error {
 
 /// Errors: `LimitExceeded` or `Unsupported` unless an array of this type can have so many dimensions.
 pub(super) fn check_dimension_count(count: usize, ty: &Type) -> Result<()> {
-    if count > 1 && ty.base() == Base::RECORD_ARRAY {
+    if count > 1 && array::has_lists_as_elements(ty) {
         return Err(unsupported("a multidimensional array of records"));
     }
     if count > DIMENSIONS_MAX { Err(too_many_dimensions()) } else { Ok(()) }

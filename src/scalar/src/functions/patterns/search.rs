@@ -1,11 +1,15 @@
 //! Compiles regular expressions, keeps the recent ones, and steps through their matches.
+//!
+//! A pattern that begins with `(?u)` is in the dialect of the `regex` crate. PostgreSQL rejects that option.
 
-use crate::errors::invalid_parameter;
+use crate::errors::{check_allocation, invalid_parameter};
 use crate::functions::strings::positions::Sequence;
-use crate::posix::{Groups, Options, Regex};
+use crate::posix::{self, Groups, Options};
+use crate::rust_regex::RustRegex;
 use model::Result;
 use model::budget::Meter;
 use model::text::quoted;
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
@@ -14,9 +18,42 @@ const CACHED_PATTERNS_MAX: usize = 16;
 /// The maximum of the states and the bytes of all cached patterns. The latest one stays even if it is larger.
 const CACHED_SIZE_MAX: usize = 100_000;
 
+/// The same as `sql_syntax::patterns::RUST_MARK`.
+const RUST_MARK: &str = "(?u)";
+/// The approximate size of the `regex` crate's syntax tree, for each byte of a pattern.
+const PARSED_BYTES_PER_BYTE: usize = 256;
+/// A search by that crate keeps two copies of each group's offsets for each state.
+const GROUP_BYTES_PER_STATE: usize = 32;
+
+pub enum Regex {
+    Posix(posix::Regex),
+    Rust(RustRegex),
+}
+
+impl Regex {
+    fn new(pattern: &str, options: Options, flags: &str) -> Result<Self> {
+        let error = match posix::Regex::new(pattern, options) {
+            Err(error) if pattern.starts_with(RUST_MARK) => error,
+            compiled => return compiled.map(Self::Posix),
+        };
+        check_allocation(pattern.len().saturating_mul(PARSED_BYTES_PER_BYTE))?;
+        let regex = RustRegex::new(pattern, flags).ok_or(error)?;
+        check_allocation(pattern.len().saturating_mul(regex.group_count() * GROUP_BYTES_PER_STATE))?;
+        Ok(Self::Rust(regex))
+    }
+
+    fn state_count(&self) -> usize {
+        match self {
+            Self::Posix(regex) => regex.state_count(),
+            // The crate does not tell, and a pattern may take megabytes.
+            Self::Rust(_) => CACHED_SIZE_MAX / 4,
+        }
+    }
+}
+
 struct Compiled {
     pattern: String,
-    options: Options,
+    flags: String,
     regex: Rc<Regex>,
 }
 
@@ -46,12 +83,12 @@ fn compile_with(pattern: &str, options: Option<Options>, flags: &str) -> Result<
     let invalid = || invalid_parameter(format!("the flags {} are not valid for this function", quoted(flags)));
     let options = options.ok_or_else(invalid)?;
     CACHE.with_borrow_mut(|cache| {
-        if let Some(index) = cache.iter().position(|it| it.options == options && it.pattern == pattern) {
+        if let Some(index) = cache.iter().position(|it| it.flags == flags && it.pattern == pattern) {
             cache[..=index].rotate_right(1);
         } else {
-            let regex = Rc::new(Regex::new(pattern, options)?);
+            let regex = Rc::new(Regex::new(pattern, options, flags)?);
             charge(regex.state_count())?;
-            cache.insert(0, Compiled { pattern: pattern.into(), options, regex });
+            cache.insert(0, Compiled { pattern: pattern.into(), flags: flags.into(), regex });
             evict(cache);
         }
         Ok(Rc::clone(&cache[0].regex))
@@ -61,14 +98,25 @@ fn compile_with(pattern: &str, options: Option<Options>, flags: &str) -> Result<
 fn evict(cache: &mut Vec<Compiled>) {
     let mut size = 0;
     let fitting = cache.iter().take_while(|it| {
-        size += it.pattern.len() + it.regex.state_count();
+        size += it.pattern.len() + it.flags.len() + it.regex.state_count();
         size <= CACHED_SIZE_MAX
     });
     cache.truncate(fitting.count().clamp(1, CACHED_PATTERNS_MAX));
 }
 
 pub fn is_match(text: &str, pattern: &str, flags: &str) -> Result<bool> {
-    compile(pattern, flags)?.search(text, &charge)?.is_match()
+    match &*compile(pattern, flags)? {
+        Regex::Posix(regex) => regex.search(text, &charge)?.is_match(),
+        Regex::Rust(regex) => regex.is_match(text, &charge),
+    }
+}
+
+/// Marks a pattern that only the `regex` crate's dialect accepts. Any other stays, and fails in its call if at all.
+pub fn in_either_dialect<'p>(pattern: &'p str, flags: &str) -> Cow<'p, str> {
+    let is_valid = |pattern: &str| compile_global(pattern, flags).is_ok();
+    let marked =
+        (!is_valid(pattern)).then(|| format!("{RUST_MARK}{}", pattern.strip_prefix("***:").unwrap_or(pattern)));
+    marked.filter(|marked| is_valid(marked)).map_or(pattern.into(), Cow::Owned)
 }
 
 /// One match. Its ranges are in bytes.
@@ -94,9 +142,15 @@ impl Match {
 pub fn matches<'a>(regex: &'a Regex, text: &'a str, skipped: usize) -> Result<impl Iterator<Item = Result<Match>>> {
     let before = text.split_after(skipped).0;
     let mut from = (before.length() == skipped).then_some(before.len());
-    let mut search = regex.search(text, &charge)?;
+    let mut find: Box<dyn FnMut(usize) -> Result<Option<Groups>> + 'a> = match regex {
+        Regex::Posix(regex) => {
+            let mut search = regex.search(text, &charge)?;
+            Box::new(move |from| search.find(from))
+        }
+        Regex::Rust(regex) => Box::new(move |from| regex.find(text, from, &charge)),
+    };
     Ok(std::iter::from_fn(move || {
-        let found = search.find(from.take()?).transpose()?.map(Match);
+        let found = find(from.take()?).transpose()?.map(Match);
         from = match found.as_ref().map(Match::whole) {
             // The same empty match must not be found again.
             Ok(whole) if whole.is_empty() => text[whole.end..].chars().next().map(|next| whole.end + next.len_utf8()),

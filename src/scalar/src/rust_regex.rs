@@ -4,6 +4,7 @@
 //! that may be long, we step through the crate's automata ourselves. The lazy DFA tells whether there is a match, and
 //! how much text decides it. Only if that is long too does the slow NFA find the groups.
 
+use crate::posix::{Groups, Meter};
 use model::Result;
 use regex::{Regex, RegexBuilder};
 use regex_automata::Input;
@@ -11,7 +12,6 @@ use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{NFA, State};
 use regex_automata::util::primitives::StateID;
 use regex_automata::util::syntax;
-use scalar::posix::{Groups, Meter};
 use std::rc::Rc;
 use std::sync::{Mutex, OnceLock, PoisonError};
 

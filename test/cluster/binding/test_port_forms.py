@@ -1,0 +1,143 @@
+"""The names and forms that the port accepts with the binder: each beside a statement of PostgreSQL that means the same."""
+
+import psycopg
+import pytest
+
+from binding.servers import binder_environment
+from harness import pg
+
+TABLES = [
+    "CREATE TABLE crate (id INT PRIMARY KEY, kind INT, size BIGINT, weight FLOAT8, price NUMERIC(8,2), label TEXT,"
+    " noted TEXT, day DATE, ref UUID, is_full BOOLEAN, marks INT[], doc JSON)",
+    """INSERT INTO crate VALUES
+    (1, 1, 2, 7.5, 1.50, 'oak.red.old', '2031-04-05', '2031-04-05', NULL, TRUE, '{4,NULL,2,4}', '{"a": 1}'),
+    (2, 1, 5, NULL, 2.25, 'Ясень', '2031-01-01', '2031-02-01', 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', FALSE, '{}', '[]'),
+    (3, 1, 2, 1.25, 9.00, '12', NULL, NULL, NULL, NULL, NULL, NULL),
+    (4, 2, NULL, NULL, NULL, NULL, NULL, '2031-03-01', NULL, FALSE, '{7}', '3')""",
+]
+# PostgreSQL has these, and the manual does not list them.
+UNLISTED = "scale(price), trim_scale(price), cosd(size * 30), isfinite(day), trim_array(ARRAY[id, kind], 1)"
+# Items of a select list, and PostgreSQL's for the same values.
+ITEMS = {
+    UNLISTED: UNLISTED,
+    "instr(label, 'red'), signum(price), nvl(label, '-'), nvl2(day, 1, 2)": "strpos(label, 'red'), sign(price),"
+    " coalesce(label, '-'), CASE WHEN day IS NULL THEN 2 ELSE 1 END",
+    "contains(label, 'ед'), ends_with(label, 'old'), substring_index(label, '.', -1)": "label LIKE '%ед%',"
+    " label LIKE '%old', split_part(label, '.', -1)",
+    "left(label, size), right(label, 9000000000), day + size": "left(label, size::int), label, day + size::int",
+    "weight % 2.0, round(weight, 1)": "weight - 2 * trunc(weight / 2), round(weight::numeric, 1)::float8",
+    "noted = day, upper(ref), sha256(label)": "noted::date = day, upper(ref::text), sha256(convert_to(label, 'UTF8'))",
+    "CASE WHEN is_full THEN 'full' ELSE id END": "CASE WHEN is_full THEN 'full' ELSE id::text END",
+    "x'5c'::bit(8), is_full::bigint, size::boolean": "x'5c'::bit(8), is_full::int::bigint, size <> 0",
+    "TRY_CAST(label AS INT), TRY_CAST(price AS NUMERIC(1,1))": "CASE id WHEN 3 THEN 12 END, NULL::numeric",
+    "datepart('month', day), date_format(day, '%d/%m')": "extract(month FROM day)::int, to_char(day, 'DD/MM')",
+    "to_unixtime(day), from_unixtime(size)": "extract(epoch FROM day)::int8, to_timestamp(size) AT TIME ZONE 'UTC'",
+    "list_push_back(marks, 1), array_concat(marks, ARRAY[id], marks)": "marks || 1, marks || id || marks",
+    "array_compact(marks), array_has(marks, 2), list_max(marks)": "array_remove(marks, NULL), marks @> '{2}',"
+    " (SELECT max(m) FROM unnest(marks) m)",
+    "array_sum(marks), array_pop_front(marks)": "(SELECT sum(m)::float8 FROM unnest(marks) m), marks[2:]",
+    r"label ~ '^\p{Cyrillic}+$', regexp_replace(label, '(?P<x>\pN)', '<\1>', 'g')": "label = 'Ясень',"
+    r" regexp_replace(label, '(\d)', '<\1>', 'g')",
+    "get_field(struct(id, label), 'c1'), make_map('k', id)['k']": "label, id",
+    "last_value(weight) IGNORE NULLS OVER (PARTITION BY kind ORDER BY id)": "(SELECT weight FROM crate c"
+    " WHERE c.kind = crate.kind AND c.id <= crate.id AND weight IS NOT NULL ORDER BY id DESC LIMIT 1)",
+    "count(DISTINCT size) OVER (PARTITION BY kind)": "(SELECT count(DISTINCT size) FROM crate c WHERE c.kind = crate.kind)",
+    "random() BETWEEN 0.7 AND 0.3, (floor(random() * 2), 0) <= (1, 0)": "FALSE, TRUE",
+}
+QUERIES = {
+    "SELECT id, rank() OVER (PARTITION BY kind ORDER BY price DESC) AS r FROM crate QUALIFY r = 1 ORDER BY id": "SELECT *"
+    " FROM (SELECT id, rank() OVER (PARTITION BY kind ORDER BY price DESC) AS r FROM crate) c WHERE r = 1 ORDER BY id",
+    "SELECT kind, count(*) AS n FROM crate GROUP BY kind HAVING n > 0 ORDER BY -n": "SELECT kind, count(*) FROM crate"
+    " GROUP BY kind ORDER BY 2 DESC",
+    "SELECT mean(size), median(size), max(is_full), approx_distinct(size), count(size, day), any_value(ref) FROM crate": (
+        "SELECT avg(size), percentile_cont(0.5) WITHIN GROUP (ORDER BY size), bool_or(is_full), count(DISTINCT size),"
+        " count(size + (day - day)), max(ref::text)::uuid FROM crate"
+    ),
+    "SELECT approx_percentile_cont_with_weight(size, 0.5) WITHIN GROUP (ORDER BY id) FROM crate": "SELECT 2::float8",
+    "SELECT array_sort(marks, 'DESC', 'NULLS LAST'), array_distinct(marks), array_slice(marks, -1, 1, -2),"
+    " array_replace_n(marks, 4, 0, 1), array_distance(ARRAY[0, 0], ARRAY[3, 4]) FROM crate WHERE id = 1": "SELECT"
+    " ARRAY[4, 4, 2, NULL], ARRAY[4, NULL, 2], ARRAY[4, NULL], ARRAY[0, NULL, 2, 4], 5::float8",
+    **{
+        f"SELECT {a} FROM crate ORDER BY crate.id": f"SELECT {b} FROM crate ORDER BY crate.id" for a, b in ITEMS.items()
+    },
+}
+
+
+@pytest.fixture(scope="module")
+def sessions(shared_factory, server):
+    cluster = shared_factory.cluster(2, env=binder_environment(shared_factory.folder))
+    with pg.connect(pg.start(cluster, tls=False).wait_balanced()[0]) as ours, server.connect("bound_forms") as theirs:
+        for connection in (ours, theirs):
+            for text in TABLES:
+                connection.execute(text)
+        yield ours, theirs
+
+
+def result(connection, text):
+    """The OID of each column, and the text of each value."""
+    found = connection.pgconn.exec_(text.encode())
+    assert found.nfields, (text, found.error_message)
+    columns = range(found.nfields)
+    return [found.ftype(at) for at in columns], [
+        [found.get_value(row, at) for at in columns] for row in range(found.ntuples)
+    ]
+
+
+@pytest.mark.parametrize("executor", ["auto", "datafusion"])
+def test_forms_mean_their_counterparts_in_postgresql(sessions, executor):
+    ours, theirs = sessions
+    ours.execute(f"SET picodata.executor = '{executor}'")
+    assert {text: result(ours, text) for text in QUERIES} == {a: result(theirs, b) for a, b in QUERIES.items()}
+
+
+@pytest.mark.parametrize(
+    ("text", "sqlstate", "message"),
+    [
+        ("SELECT uper(label) FROM crate", "42883", 'did you mean "upper"'),
+        ("SELECT * FROM unest(ARRAY[1])", "42883", 'did you mean "unnest"'),
+        ("SELECT ts_rank(label, label) FROM crate", "42883", "full-text search"),
+        ("SELECT plain_digest('a', 'sha1')", "42883", "does not exist"),
+        ("SELECT * FROM plain_digest('a', 'sha1')", "42883", "does not exist"),
+        ("SELECT label = id FROM crate", "42883", "does not exist"),
+        ("SELECT label - 1 FROM crate", "42883", "does not exist"),
+        ("SELECT doc @> '{}' FROM crate", "42883", "does not exist"),
+        ("SELECT make_date(9000000000, 1, 1)", "22003", "out of range"),
+        ("SELECT weight % 0.0 FROM crate", "22012", "division by zero"),
+        ("SELECT label ~ '(' FROM crate", "2201B", "invalid regular expression"),
+        ("SELECT array_slice(marks, 1, 2, 0) FROM crate", "22023", "step"),
+        ("SELECT id FROM crate QUALIFY id = 1", "42601", "needs a window function"),
+        ("SELECT rank() OVER () AS r FROM crate GROUP BY id HAVING r = 1", "42703", "does not exist"),
+        ("SELECT map_keys(m) FROM (SELECT make_map('a', 1) AS m) maps", "0A000", "same expression"),
+    ],
+)
+def test_refusals(sessions, text, sqlstate, message):
+    with pytest.raises(psycopg.Error, match=message) as raised:
+        sessions[0].execute(text)
+    assert raised.value.sqlstate == sqlstate
+
+
+def test_a_users_function_hides_an_unlisted_one(sessions):
+    ours, _ = sessions
+    ours.execute("CREATE FUNCTION min_scale(n NUMERIC) RETURNS INT LANGUAGE sql RETURN 77")
+    assert ours.execute("SELECT min_scale(1.5)").fetchone() == (77,)
+    ours.execute("DROP FUNCTION min_scale")
+    assert ours.execute("SELECT min_scale(1.5)").fetchone() == (1,)
+
+
+@pytest.mark.parametrize(
+    ("extension", "items"),
+    [
+        ("pgcrypto", "digest(label, 'sha1')"),
+        ("pgcrypto", "public.hmac(label, 'key', 'sha384'), length(gen_random_bytes(id))"),
+        ("uuid-ossp", "uuid_generate_v5(uuid_ns_oid(), label), uuid_nil(), substr(uuid_generate_v1()::text, 15, 1)"),
+    ],
+)
+def test_functions_of_an_extension_need_it(sessions, extension, items):
+    text = f"SELECT {items} FROM crate WHERE label IS NOT NULL ORDER BY id"
+    for connection in sessions:
+        connection.execute(f'CREATE EXTENSION "{extension}"')
+    assert result(sessions[0], text) == result(sessions[1], text)
+    for connection in sessions:
+        connection.execute(f'DROP EXTENSION "{extension}"')
+    with pytest.raises(psycopg.errors.UndefinedFunction, match="not installed"):
+        sessions[0].execute(text)

@@ -5,6 +5,7 @@
 //!
 //! | | |
 //! |---|---|
+//! | `key_columns` | makes a bound query use partial and expression indexes |
 //! | `queries` | binds FROM, SELECT, groups, windows, set operations, WITH and views |
 //! | `writes`, `privileges` | bind INSERT, UPDATE, DELETE and MERGE; list the privileges that a statement needs |
 //! | `expressions` | binds each form of an expression |
@@ -20,6 +21,7 @@ mod errors;
 mod explain;
 mod expressions;
 mod inlining;
+pub mod key_columns;
 mod overloads;
 pub mod privileges;
 mod queries;
@@ -64,6 +66,10 @@ pub trait Catalog {
     /// Finds a domain by its stored name.
     fn domain(&self, _name: &str) -> Result<Option<Arc<Domain>>> {
         Ok(None)
+    }
+    /// The stored name of the domain with which a column was declared.
+    fn column_domain(&self, _table: &TableDescription, _column: &str) -> Option<String> {
+        None
     }
     /// The users' functions that a call with this name can mean. None means a built-in function.
     fn routines(&self, _name: &ast::ObjectName) -> Result<Vec<RoutineDescription>> {

@@ -3,6 +3,7 @@
 mod description;
 
 use crate::catalog::SchemaCatalog;
+use crate::indexes::use_key_columns;
 use crate::lowering::{Lowering, kernel, literal_types};
 use crate::results;
 use binder::Binder;
@@ -43,6 +44,7 @@ impl BinderPlanner {
         schema: &dyn Schema,
         query: &Query,
         parameters: &Parameters,
+        rewrite: fn(&mut BoundQuery, &SchemaCatalog<'_>),
         finish: impl FnOnce(Lowering<'_>) -> Result<T>,
     ) -> Result<(T, Vec<ResultColumn>)> {
         let style = self.style_of(schema)?;
@@ -54,6 +56,7 @@ impl BinderPlanner {
         let binder = Binder::new(&catalog, &style, literal_types(parameters)).with_parameters_as_literals();
         let mut bound = binder.bind_query(query)?;
         (self.outputs)(&mut bound);
+        rewrite(&mut bound, &catalog);
         Ok((finish(Lowering::new(&bound, parameters, &style, schema))?, results::columns(&bound)))
     }
 }
@@ -75,8 +78,10 @@ impl Planner for BinderPlanner {
     ) -> Result<(LogicalPlan, Vec<String>)> {
         let style = Style { now_us: Some(schema.now_us()), ..self.style_of(schema)? };
         let catalog = SchemaCatalog::new(schema, &style);
+        catalog.find_writes(query)?;
         let mut bound = Binder::new(&catalog, &style, Vec::new()).bind_query(query)?;
         (self.outputs)(&mut bound);
+        use_key_columns(&mut bound, &catalog);
         let plan = crate::plan(&bound, &[], &catalog, names)?;
         Ok((plan, bound.query.outputs.into_iter().map(|output| output.name).collect()))
     }
@@ -92,7 +97,7 @@ impl Planner for BinderPlanner {
         query: &Query,
         parameters: &Parameters,
     ) -> Result<(light::planner::Query, Vec<ResultColumn>)> {
-        self.lower(schema, query, parameters, |lowering| lowering.into_query())
+        self.lower(schema, query, parameters, use_key_columns, |lowering| lowering.into_query())
     }
 
     fn lower_projection(
@@ -101,7 +106,8 @@ impl Planner for BinderPlanner {
         query: &Query,
         parameters: &Parameters,
     ) -> Result<(light::Projection, Vec<ResultColumn>)> {
-        self.lower(schema, query, parameters, |lowering| lowering.into_projection())
+        // Its input row has no key columns.
+        self.lower(schema, query, parameters, |_, _| (), |lowering| lowering.into_projection())
     }
 
     fn load_kernel(&self, definition: &[u8]) -> Option<Result<Arc<dyn light::expr::Kernel>>> {

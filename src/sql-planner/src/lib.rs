@@ -13,12 +13,14 @@
 //! | `kernels` | the functions that the plans call |
 //! | `forms` | the Arrow types that hold the values of each type |
 //! | `results` | the types and forms of a statement's columns |
+//! | `indexes` | the partial and expression indexes that a query may use |
 //! | `catalog` | the schema as the binder sees it |
 
 mod catalog;
 mod entry;
 mod exprs;
 mod forms;
+mod indexes;
 mod kernels;
 mod lowering;
 mod relations;

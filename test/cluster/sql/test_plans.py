@@ -42,10 +42,7 @@ def load(db, table, rows):
         db.call("crud.insert_many", table, rows[first : first + 2_000], {"noreturn": True, "timeout": 120})
 
 
-@pytest.fixture(scope="module")
-def cluster(shared_factory):
-    cluster = with_http(shared_factory.cluster(2)).start().wait_balanced()
-    db = cluster[0]
+def fill(db):
     # EXPLAIN ANALYZE tries the light executor only once, and a move would stop it.
     db.call("set_setting", "balance", False)
     db.sql(SCHEMA)
@@ -54,6 +51,12 @@ def cluster(shared_factory):
     load(db, "label", [[id, f"label {id}"] for id in range(7)])
     load(db, "post_label", [[id, id, id % 7] for id in range(ROWS)])
     db.sql("ANALYZE")
+
+
+@pytest.fixture(scope="module")
+def cluster(shared_factory):
+    cluster = with_http(shared_factory.cluster(2)).start().wait_balanced()
+    fill(cluster[0])
     return cluster
 
 

@@ -2,6 +2,7 @@
 
 mod catalog;
 mod constants;
+mod engine;
 mod keys;
 mod native;
 mod routines;
@@ -178,6 +179,9 @@ impl Planner<'_> {
     /// `input` has the columns of the current query. All others belong to enclosing ones.
     pub(crate) fn lower(&mut self, expr: &Expr, input: &DFSchema) -> DfResult<Lowered> {
         model::budget::checkpoint();
+        if let Some(lowered) = self.form_with_effect(expr, input)? {
+            return Ok(lowered);
+        }
         let ty = expr.ty.clone();
         match (&expr.operation, &expr.operands[..]) {
             (Operation::Constant(constant), _) => Lowered::constant(constant.0.clone(), ty),
@@ -256,6 +260,9 @@ impl Planner<'_> {
         let is_constant = operands.iter().all(|operand| operand.as_constant().is_some());
         let form = match (operation, ty.modifier(), operands.first().and_then(|it| Digits::of(&it.form))) {
             (Operation::Routine(number), ..) => return self.routine_call(*number, operands, ty),
+            (Operation::Call(entry), ..) if entry.body.is_none() && entry.is_lenient => {
+                return self.engine_call(entry, operands, ty);
+            }
             (Operation::Call(entry), ..) if entry.body.is_none() => {
                 let call = self.catalog_call(entry, operands, &ty)?;
                 return call.map_or_else(|| self.session_call(entry, operands, ty), Ok);

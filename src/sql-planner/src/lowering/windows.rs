@@ -76,7 +76,7 @@ impl Lowering<'_> {
             ("row_number", _) => Ranking::RowNumber,
             ("rank", _) => Ranking::Rank,
             ("dense_rank", _) => Ranking::DenseRank,
-            (_, Some(end)) if !name.ends_with("_agg") => {
+            (_, Some(end)) if !name.ends_with("_agg") && !written.call.is_distinct => {
                 let mut aggregates = Vec::new();
                 let value = self.aggregate_call(&written.call, ty, &mut aggregates)?;
                 window.aggregates.extend(aggregates.into_iter().map(|aggregate| (aggregate, end)));

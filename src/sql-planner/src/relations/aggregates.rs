@@ -104,7 +104,9 @@ impl Planner<'_> {
         let part = match name {
             _ if written.entry.kind == Kind::OrderedSetAggregate || name.ends_with("_agg") => None,
             "count" if written.is_distinct => Some(plain(name, vec![self.key(value, Purpose::Equality)?])),
-            "count" => Some(plain(name, vec![value.expr.clone()])),
+            "count" | "approx_distinct" => Some(plain(name, vec![value.expr.clone()])),
+            "any_value" if parts.is_window => None,
+            "any_value" => Some(Part::of(name, value)),
             "min" | "max" => self.extreme(name, value, parts)?,
             "bool_and" | "every" => Some(Part::of("bool_and", value)),
             "bool_or" => Some(Part::of(name, value)),

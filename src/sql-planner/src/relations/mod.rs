@@ -6,6 +6,7 @@
 mod aggregates;
 mod groups;
 mod limits;
+mod series;
 mod set_operations;
 mod sources;
 mod windows;
@@ -69,6 +70,12 @@ impl Planner<'_> {
             Relation::OneRow => Ok(LogicalPlanBuilder::empty(true).build()?.into()),
             Relation::Source(source, columns) => self.source(source, columns),
             Relation::Join { kind, left, right, condition } => self.join(*kind, [left, right], condition.as_ref()),
+            Relation::Step(input, Step::Expand { calls, ordinality: None })
+                if matches!(**input, Relation::OneRow)
+                    && let Some(rows) = self.series(calls)? =>
+            {
+                Ok(rows)
+            }
             Relation::Step(input, step) => self.relation(input).and_then(|rows| self.step(rows, step)),
         }
     }

@@ -9,7 +9,7 @@ use binder::relation::{AggregateCall, Computed, Frame, FrameBound, Window, Windo
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::expr::WindowFunction;
+use datafusion::logical_expr::expr::{NullTreatment, WindowFunction};
 use datafusion::logical_expr::{
     self as df, LogicalPlan, SortExpr, WindowFrame, WindowFrameBound, WindowFrameUnits, lit,
 };
@@ -24,6 +24,8 @@ use sql_functions::functions::window_lists::window_variant_name;
 use sqlparser::ast::WindowFrameUnits as Units;
 use std::sync::Arc;
 
+/// Ends the name of an entry for IGNORE NULLS.
+const IGNORING_NULLS: &str = "_ignoring_nulls";
 const INVALID_FRAME_OFFSET: &str = "22013";
 
 fn parts_of(plan: &LogicalPlan) -> Parts {
@@ -97,7 +99,7 @@ impl Planner<'_> {
         if let Some(count) = values.get_mut(usize::from(name != "ntile")) {
             match (count.as_constant(), name) {
                 (Some(Value::Null), _) => return Ok(Expr::constant(Value::Null, ty)),
-                (Some(Value::Integer(..=0)), "ntile" | "nth_value") => {
+                (Some(Value::Integer(..=0)), "ntile" | "nth_value" | "nth_value_ignoring_nulls") => {
                     let state = if name == "ntile" { "22014" } else { "22016" };
                     return Err(to_datafusion_error(data_error(
                         state,
@@ -114,6 +116,9 @@ impl Planner<'_> {
         // DataFusion takes only a constant as the default. A second call tells whether there is a row.
         let value = self.convert(value, &common_form([value, default], &ty))?;
         let found = self.add_part(parts, Part::new(name, vec![value.expr, offset.expr.clone()], ty.clone()));
+        if name.ends_with(IGNORING_NULLS) {
+            return Ok(Expr::new(scalar::Operation::Coalesce, [found, self.as_column(default.clone())], ty));
+        }
         let has_row = self.add_part(parts, Part::new(name, vec![lit(true), offset.expr.clone()], Type::BOOL));
         Ok(Expr::new(scalar::Operation::Case, [has_row, found, self.as_column(default.clone())], ty))
     }
@@ -132,11 +137,15 @@ impl Planner<'_> {
             let aggregate =
                 || self.names.get_aggregate_meta(window_variant_name(part.name).unwrap_or(part.name)).map(Into::into);
             let function: Option<df::WindowFunctionDefinition> =
-                self.names.get_window_meta(part.name).map(Into::into).or_else(aggregate);
+                self.names.get_window_meta(part.name.trim_end_matches(IGNORING_NULLS)).map(Into::into).or_else(aggregate);
             let mut call = WindowFunction::new(expected(function, part.name)?, part.arguments.clone());
             (call.params.partition_by, call.params.order_by, call.params.window_frame) =
                 (partition_by.clone(), order_by.clone(), frame.clone());
-            calls.push(df::Expr::from(call).alias(self.new_name().name));
+            call.params.distinct = part.is_distinct;
+            call.params.null_treatment = part.name.ends_with(IGNORING_NULLS).then_some(NullTreatment::IgnoreNulls);
+            // A fragment would lose IGNORE NULLS. The engine sees it in the name, and then makes none of this node.
+            let suffix = if call.params.null_treatment.is_some() { " IGNORE NULLS" } else { "" };
+            calls.push(df::Expr::from(call).alias(self.new_name().name + suffix));
         }
         let plan = LogicalPlan::Window(df::Window::try_new(calls, Arc::new(input))?);
         self.name_parts(parts, plan.schema())?;

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 pub(super) fn register(table: &mut Table) {
     table.syntax("sort_key(any) -> bytea", body!(|value| key_of(value)?));
+    table.syntax("index_key(any) -> bytea", body!(|value| index_key(value)));
     table.syntax("distinct_rows(anyarray) -> anyarray", body!(|rows| distinct(rows)?));
     table.syntax("sorted_rows(anyarray, bool[]) -> anyarray", body!(|rows, flags| sorted(rows, flags)?));
 }
@@ -51,6 +52,11 @@ impl<'a> Rows<'a> {
 pub fn key_of(value: Typed<'_>) -> Result<Vec<u8>> {
     let mut key = Vec::new();
     sort_key::write(value.value, value.ty, &mut key).map(|()| key)
+}
+
+/// The key that an index stores for a value. NULL for one that no column can hold, so that no row is found.
+fn index_key(value: Typed<'_>) -> Option<Vec<u8>> {
+    model::index_key::encode(value.value, value.ty.column_type()?.with_enum_as_text()).ok()
 }
 
 /// As in PostgreSQL, this also sorts them.

@@ -1,18 +1,22 @@
 //! Binds the query of a user's function in the place of its call, so that it runs wherever the statement does.
 //!
 //! Like that of a view, the query gets a binder of its own. Each placeholder becomes a copy of its argument, whose
-//! columns count as those of an enclosing query. A call stays a call if its query cannot be bound in this way. The
-//! interpreter then runs it, or reports its error.
+//! columns count as those of an enclosing query. An argument that is long or volatile, or has a subquery, is not copied:
+//! a new column stands for it until its uses are known.
+//!
+//! A call stays a call if its query cannot be bound in this way. The interpreter then runs it, or reports its error.
 
 use crate::Binder;
 use crate::coercion::can_coerce;
 use crate::errors::unsupported;
-use crate::relation::{Query, Step};
+use crate::queries::Lockable;
+use crate::relation::{Computed, Output, Query, Relation, Step, Subquery, SubqueryKind};
 use crate::scope::{Clause, Reference};
 use model::{Code, Result, Value};
 use scalar::table::CastContext;
-use scalar::{Expr, Operation, Type};
+use scalar::{ColumnId, Expr, Operation, Type};
 use sqlparser::ast;
+use std::collections::BTreeSet;
 
 /// The maximum size of an argument that is copied. Each level of nested calls can multiply it.
 const COPIED_NODES_MAX: usize = 200;
@@ -32,30 +36,105 @@ pub struct RoutineBody {
 }
 
 pub struct InlinedCall {
-    arguments: Vec<Argument>,
+    arguments: Vec<Expr>,
     pub calls: Vec<String>,
 }
 
-struct Argument {
-    value: Expr,
-    /// Otherwise it can be read only once, and not in a subquery.
-    is_copyable: bool,
-    is_used: bool,
+fn column_of(node: &Expr) -> Option<ColumnId> {
+    if let Operation::Column(id) = node.operation { Some(id) } else { None }
+}
+
+fn is_subquery(node: &Expr) -> bool {
+    matches!(node.operation, Operation::Subquery(_))
+}
+
+fn replace_column(node: &mut Expr, id: ColumnId, value: &Expr) {
+    match column_of(node) {
+        Some(own) if own == id => node.clone_from(value),
+        _ => node.operands.iter_mut().for_each(|operand| replace_column(operand, id, value)),
+    }
+}
+
+/// Whether a node can be in the body of a `With` that one kernel evaluates, and leaves its subject visible.
+fn is_plain(node: &Expr) -> bool {
+    match node.operation {
+        Operation::Call(entry) => entry.body.is_some(),
+        Operation::With | Operation::ForEach | Operation::Routine(_) | Operation::Subquery(_) => false,
+        _ => true,
+    }
 }
 
 impl Binder<'_> {
     /// Returns the value of a placeholder. None outside the query of a function.
     pub(crate) fn inlined_argument(&mut self, position: usize) -> Option<Result<Expr>> {
-        let is_nested = self.level_number() > 0;
-        let argument = self.inlined.as_mut()?.arguments.get_mut(position);
-        let Some(argument) = argument.filter(|it| it.is_copyable || !it.is_used && !is_nested) else {
-            return Some(Err(unsupported("a copy of this argument")));
+        let Some(value) = self.inlined.as_ref()?.arguments.get(position).cloned() else {
+            return Some(Err(unsupported("a placeholder that is no input of its function")));
         };
-        argument.is_used = true;
-        let value = argument.value.clone();
-        let column = |node: &Expr| if let Operation::Column(id) = node.operation { Some(id) } else { None };
-        self.references.extend(value.nodes().filter_map(column).map(|id| Reference { level: 0, id }));
+        self.references.extend(value.nodes().filter_map(column_of).map(|id| Reference { level: 0, id }));
         Some(self.count_nodes(value.nodes().count()).map(|()| value))
+    }
+
+    fn is_copyable(&self, argument: &Expr) -> bool {
+        self.is_stable(argument) && argument.nodes().count() <= COPIED_NODES_MAX
+    }
+
+    /// Gives the arguments that cannot be copied their columns.
+    fn set_arguments_aside(&mut self) -> Vec<Computed> {
+        let (mut call, mut computed) = (self.inlined.take(), Vec::new());
+        for argument in call.iter_mut().flat_map(|call| &mut call.arguments) {
+            if !self.is_copyable(argument) {
+                let column = self.new_column(argument.ty.clone());
+                computed.push(Computed { column, value: std::mem::replace(argument, self.column(column)) });
+            }
+        }
+        self.inlined = call;
+        computed
+    }
+
+    /// Makes an expression compute the arguments that were set aside, each at most once.
+    fn with_computed_arguments(&mut self, mut value: Expr, computed: Vec<Computed>) -> Result<Expr> {
+        let mut shared = Vec::new();
+        for argument in computed {
+            let is_use = |node: &Expr| column_of(node) == Some(argument.column);
+            let is_nested = value.nodes().any(|node| is_subquery(node) && node.operands.iter().any(is_use));
+            if is_nested || value.nodes().filter(|node| is_use(node)).count() > 1 {
+                shared.push(argument);
+            } else {
+                replace_column(&mut value, argument.column, &argument.value);
+            }
+        }
+        match &shared[..] {
+            [] => Ok(value),
+            [only] if value.nodes().all(is_plain) => {
+                replace_column(&mut value, only.column, &Expr::new(Operation::Subject, [], only.value.ty.clone()));
+                let ty = value.ty.clone();
+                Ok(Expr::new(Operation::With, [only.value.clone(), value], ty))
+            }
+            _ => self.over_row_of_arguments(value, shared),
+        }
+    }
+
+    /// Builds `(SELECT value FROM (SELECT arguments))`. It does not run for each row, so nothing in it can be volatile.
+    fn over_row_of_arguments(&mut self, value: Expr, arguments: Vec<Computed>) -> Result<Expr> {
+        let parts = || arguments.iter().map(|argument| &argument.value).chain([&value]);
+        let mut inner: BTreeSet<ColumnId> = arguments.iter().map(|argument| argument.column).collect();
+        for node in parts().flat_map(Expr::nodes) {
+            if let Operation::Subquery(position) = node.operation {
+                inner.extend(&self.subqueries[position].columns);
+            }
+        }
+        let has_subquery = parts().flat_map(Expr::nodes).any(is_subquery);
+        if !has_subquery || self.level.clause == Clause::Standalone || parts().any(|it| self.has_volatile_call(it)) {
+            return Err(unsupported("a copy of this argument"));
+        }
+        let read: BTreeSet<ColumnId> = parts().flat_map(Expr::nodes).filter_map(column_of).collect();
+        let outer: Vec<Expr> = read.difference(&inner).map(|id| self.column(*id)).collect();
+        let (ty, relation) = (value.ty.clone(), Relation::OneRow.then(Step::Compute(arguments)));
+        let query =
+            Query { relation, outputs: vec![Output { name: String::new(), value }], lockable: Lockable::default() };
+        let columns = vec![self.new_column(ty.clone())];
+        self.subqueries.push(Subquery { kind: SubqueryKind::Scalar, query, columns });
+        Ok(Expr::new(Operation::Subquery(self.subqueries.len() - 1), outer, ty))
     }
 
     /// Replaces the call of a function that returns one value, if it can.
@@ -79,13 +158,13 @@ impl Binder<'_> {
         let mut inner = Box::new(Binder::new(self.catalog, self.style, Vec::new()));
         inner.level.clause = if allows_subquery { Clause::Plain("a function") } else { Clause::Standalone };
         let value = self.within(&mut inner, &call, &body, |inner| {
-            let value = inner.expr(written).and_then(|value| inner.converted_result(value, &call.ty))?;
-            let Some(guard) = inner.strictness_guard(&call, &body)? else { return Ok(value) };
-            Ok(Expr::new(
-                Operation::Case,
-                [guard, value, Expr::constant(Value::Null, call.ty.clone())],
-                call.ty.clone(),
-            ))
+            let computed = inner.set_arguments_aside();
+            let mut value = inner.expr(written).and_then(|value| inner.converted_result(value, &call.ty))?;
+            if let Some(guard) = inner.strictness_guard(&call, &body)? {
+                let null = Expr::constant(Value::Null, call.ty.clone());
+                value = Expr::new(Operation::Case, [guard, value, null], call.ty.clone());
+            }
+            inner.with_computed_arguments(value, computed)
         })?;
         Ok(value.unwrap_or(call))
     }
@@ -98,6 +177,9 @@ impl Binder<'_> {
             _ => return Ok(None),
         };
         let Operation::Routine(number) = call.operation else { return Ok(None) };
+        if !call.operands.iter().all(|argument| self.is_copyable(argument)) {
+            return Ok(None);
+        }
         let Some(body) = self.catalog.routine_body(number)? else { return Ok(None) };
         let mut inner = Box::new(Binder::new(self.catalog, self.style, Vec::new()));
         inner.level.clause = Clause::Plain("a function");
@@ -110,8 +192,7 @@ impl Binder<'_> {
                 output.value =
                     inner.converted_result(std::mem::replace(&mut output.value, Expr::boolean(false)), ty)?;
             }
-            // The relation is evaluated for each row to its left, as a subquery is.
-            query.relation = query.relation.filtered(inner.in_new_level(|it| it.strictness_guard(call, &body))?);
+            query.relation = query.relation.filtered(inner.strictness_guard(call, &body)?);
             if body.is_barrier {
                 query.relation = query.relation.then(Step::Barrier);
             }
@@ -130,13 +211,7 @@ impl Binder<'_> {
         if self.views.contains(&body.signature) {
             return Ok(None);
         }
-        let argument = |value: &Expr| Argument {
-            value: value.clone(),
-            is_copyable: self.is_stable(value) && value.nodes().count() <= COPIED_NODES_MAX,
-            is_used: false,
-        };
-        let arguments = call.operands.iter().map(argument).collect();
-        inner.inlined = Some(InlinedCall { arguments, calls: body.calls.clone() });
+        inner.inlined = Some(InlinedCall { arguments: call.operands.clone(), calls: body.calls.clone() });
         let sizes = [self.columns.len(), self.subqueries.len(), self.with_queries.len(), self.table_uses.len()];
         self.exchange_statement(inner);
         inner.views.push(body.signature.clone());

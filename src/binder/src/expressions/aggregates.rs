@@ -37,7 +37,7 @@ fn argument_clauses(function: &ast::Function) -> Result<(bool, &[ast::OrderByExp
 impl<'a> Binder<'a> {
     pub(super) fn aggregate_or_window(&mut self, name: &str, function: &'a ast::Function) -> Result<Expr> {
         let start = self.references.len();
-        let (call, ty) = self.aggregate_call(name, function)?;
+        let (call, ty) = self.in_arguments(function, |binder| binder.aggregate_call(name, function))?;
         self.take_out(name, function, call, ty, start)
     }
 
@@ -46,7 +46,7 @@ impl<'a> Binder<'a> {
         let name = folded_parts(&function.name)?.pop().unwrap_or_default();
         // The routines of a name are either all aggregates, or none.
         if routines.iter().any(|routine| routine.is_aggregate) {
-            return self.user_aggregate(&name, function, routines);
+            return self.in_arguments(function, |binder| binder.user_aggregate(&name, function, routines));
         }
         check_plain_call(function, &name)?;
         let arguments = self.arguments(argument_list(function)?)?;
@@ -86,6 +86,16 @@ impl<'a> Binder<'a> {
         let (ty, entry) = (row.ty.clone().array(), syntax_entry("array_agg(anynonarray)")?);
         let call = AggregateCall { entry, arguments: vec![row], is_distinct, order, filter: self.filter_of(function)? };
         Ok(Expr::new(operation, [self.take_out(name, function, call, ty, start)?], result))
+    }
+
+    /// With DISTINCT, the keys of an aggregate's ORDER BY are looked up among its arguments.
+    fn in_arguments<T>(&mut self, function: &ast::Function, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let (is_distinct, order) = argument_clauses(function)?;
+        let had_keys = self.level.has_keys;
+        self.level.has_keys |= is_distinct && !order.is_empty();
+        let result = step(self);
+        self.level.has_keys = had_keys;
+        result
     }
 
     fn filter_of(&mut self, function: &'a ast::Function) -> Result<Option<Expr>> {

@@ -142,11 +142,15 @@ impl Binder<'_> {
 
     /// Whether two equal expressions may be computed once. Unlike the tree, the catalog knows users' functions.
     pub(crate) fn is_stable(&self, expr: &Expr) -> bool {
-        expr.nodes().all(|node| match node.operation {
-            Operation::Routine(number) => self.catalog.result_shape(number).is_stable,
-            Operation::Subquery(_) => false,
-            Operation::Call(entry) => entry.volatility < Volatility::Volatile,
-            _ => true,
+        !self.has_volatile_call(expr) && !expr.nodes().any(|node| matches!(node.operation, Operation::Subquery(_)))
+    }
+
+    /// Does not look into subqueries.
+    pub(crate) fn has_volatile_call(&self, expr: &Expr) -> bool {
+        expr.nodes().any(|node| match node.operation {
+            Operation::Routine(number) => !self.catalog.result_shape(number).is_stable,
+            Operation::Call(entry) => entry.volatility == Volatility::Volatile,
+            _ => false,
         })
     }
 

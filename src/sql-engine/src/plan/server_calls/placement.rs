@@ -24,13 +24,14 @@ use crate::plan::unnest::{columns_read_by_subqueries, has_subquery, lateral_subq
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType, Spans};
 use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     BinaryExpr, Distinct, Expr, Filter, Join, Limit, LogicalPlan, Operator, Projection, Sort, Subquery,
 };
 use datafusion::prelude::ident;
 use generics::Tree;
-use sql_functions::functions::interpreted::callee_of;
+use sql_functions::functions::interpreted::{InterpretedFunction, callee_of};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -256,7 +257,20 @@ fn sort_first(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
         }
         sorted.push(LogicalPlan::Sort(Sort { expr, input: Arc::new(input.clone()), fetch: sort.fetch }));
     }
-    with_inputs(upper, sorted).map(Transformed::yes)
+    let is_reordered = joins_subquery(&upper) && plan_calls(&upper, is_call_of_binder);
+    let moved = with_inputs(upper, sorted)?;
+    let again = |input| LogicalPlan::Sort(Sort { input: Arc::new(input), ..sort.clone() });
+    Ok(Transformed::yes(if is_reordered { again(moved) } else { moved }))
+}
+
+/// Whether a node has a correlated subquery. It becomes a join, which does not keep the order of the rows.
+fn joins_subquery(node: &LogicalPlan) -> bool {
+    node.expressions().iter().any(|expr| !columns_read_by_subqueries(expr).is_ok_and(|read| read.is_empty()))
+}
+
+/// The binder's plans have their LIMIT below the select list, so a second sort does not keep it above the calls.
+fn is_call_of_binder(call: &ScalarFunction) -> bool {
+    InterpretedFunction::of(&call.func).is_some_and(|function| function.forms.is_some())
 }
 
 /// Moves the items that a sort reads and that cannot be copied to a lower projection. Returns None if that would leave

@@ -19,6 +19,7 @@ pub mod order;
 pub mod posix;
 pub mod quoting;
 pub mod regex_size;
+pub mod rust_regex;
 mod single_byte;
 pub mod sort_key;
 pub mod table;

@@ -41,6 +41,7 @@ pub fn read(text: &str, ty: &Type, style: &Style) -> Result<Value> {
         Type::Base(Base::INTERVAL, _) => datetime::text::read_interval(text),
         Type::Base(Base::NAME, _) => Ok(truncate_name(text).into_value()),
         Type::Base(Base::CHAR, _) => Ok(single_byte::write(single_byte::read(text)).into_value()),
+        Type::Base(Base::PG_NODE_TREE, _) => Ok(text.into_value()),
         Type::Base(Base::JSONPATH, _) => crate::jsonpath::normalize(text).map(Value::Text),
         Type::Enum(definition) => definition.position(text).map(|_| text.into_value()),
         Type::Array(element) => model::array::parse(text, &|item| read(item, element, style)).map(Value::Array),

@@ -16,6 +16,8 @@ KNOWN_ENTRIES = {
     "grouping(any): not in PostgreSQL",
     # Hypothetical-set aggregates.
     *(f"{name}(any): missing" for name in ["cume_dist", "dense_rank", "percent_rank", "rank"]),
+    # PostgreSQL compares these as arrays.
+    *(f"{name}(int2vector,int2vector): not in PostgreSQL" for name in ["=", "<>"]),
     # The functions behind the casts to a precision.
     *(f"{name}({name},int4): missing" for name in ["interval", "time", "timestamp", "timestamptz"]),
 }

@@ -9,10 +9,14 @@ OBJECTS = [
     "CREATE TYPE grade AS ENUM ('low', 'high')",
     "CREATE TABLE shelf (id INT PRIMARY KEY, label TEXT, kind TEXT, level grade)",
     'CREATE TABLE "Odd Box" (a INT, b INT, c INT, PRIMARY KEY (c, a))',
+    "CREATE DOMAIN share AS int CHECK (VALUE >= 0)",
+    "CREATE TABLE part (id INT PRIMARY KEY, size share, price NUMERIC(5,2))",
+    "INSERT INTO part VALUES (1, 2, 1.25)",
     "CREATE SEQUENCE ticket START 7",
     "CREATE FUNCTION nothing() RETURNS int LANGUAGE sql AS 'SELECT 1'",
     "CREATE FUNCTION pair(int, text) RETURNS int LANGUAGE sql AS 'SELECT 2'",
-    """INSERT INTO shelf VALUES (1, 'shelf', 'int', 'low'), (2, '"Odd Box"', 'text[]', 'high'), (3, NULL, NULL, NULL)""",
+    """INSERT INTO shelf VALUES (1, 'shelf', 'int', 'low'), (2, '"Odd Box"', 'text[]', 'high')""",
+    "INSERT INTO shelf (id) VALUES (3)",
 ]
 BOX_KEY = """FROM pg_index WHERE indrelid = '"Odd Box"'::regclass"""
 ROUTINES = "FROM pg_proc WHERE proname IN ('nothing', 'pair') ORDER BY proname"
@@ -28,25 +32,30 @@ QUERIES = {
         "SELECT count(*) FROM pg_partition_ancestors('shelf')",
     ],
     "names": [
-        "SELECT label::regclass, kind::regtype, kind::regtype::oid, label::varchar::regclass::name FROM shelf ORDER BY id",
+        "SELECT label::regclass, kind::regtype, kind::regtype::oid, label::regclass::name FROM shelf ORDER BY id",
         "SELECT ARRAY[[kind], ['bool']]::regtype[], ARRAY[kind::regtype]::varchar[] FROM shelf ORDER BY id",
         "SELECT ROW(id, label::regclass)::text, to_jsonb(ROW(ARRAY[kind::regtype])) FROM shelf ORDER BY id",
         "SELECT to_json(array_agg(t)) FROM (SELECT kind::regtype AS k, id FROM shelf ORDER BY id) t",
         "SELECT json_agg(label::regclass ORDER BY id), string_agg(kind::regtype::text, '+' ORDER BY id) FROM shelf",
         "SELECT quote_nullable(label::regclass), array_to_string(ARRAY[kind::regtype], '') FROM shelf ORDER BY id",
-        "SELECT id FROM shelf WHERE label::regclass IN ('shelf', 'pg_class') OR kind::regtype = ANY ('{1009}') ORDER BY 1",
+        "SELECT id FROM shelf WHERE label::regclass IN ('shelf', 'pg_class') ORDER BY 1",
+        "SELECT id FROM shelf WHERE kind::varchar::regtype = ANY ('{1009}')",
         "SELECT CASE WHEN id > 5 THEN (label || 'x')::regclass END FROM shelf",
         "SELECT 'pair'::regproc::regprocedure, 'public'::regnamespace::int8, 0::regtype, (-1)::regclass",
         "SELECT pg_typeof(level), pg_typeof(id / 2.0), pg_typeof('a'), pg_typeof(pg_typeof(id)) FROM shelf LIMIT 1",
-        "SELECT format_type(kind::regtype, NULL), pg_size_pretty(id * 10240.0), to_regclass(kind) FROM shelf ORDER BY id",
-        "SELECT relname[0], relname[70], '5'::xid = 5, '{1,2}'::oid[], '{r}'::\"char\"[] FROM pg_class WHERE oid = 1259",
+        "SELECT pg_typeof(p.size), pg_typeof(size::int), pg_typeof(least(size, 1::share)) FROM part p",
+        "SELECT price::numeric, price::numeric(3,1)::numeric, price::varchar(2)::varchar FROM part GROUP BY price",
+        "SELECT format_type(kind::regtype, NULL), pg_size_pretty(id * 10240.0) FROM shelf ORDER BY id",
+        "SELECT relname[0], relname[70] FROM pg_class WHERE oid = 1259",
+        "SELECT '5'::xid = 5, '{1,2}'::oid[], '{r}'::\"char\"[], to_regclass('absent')",
     ],
     "vectors": [
-        f"SELECT indkey, indkey[0], indkey[2], indkey[2147483647], indkey[1:], indkey = '3 1', 3 = ANY (indkey) {BOX_KEY}",
+        f"SELECT indkey, indkey[0], indkey[2], indkey[2147483647], indkey[1:] {BOX_KEY}",
+        f"SELECT indkey = '3 1', 3 = ANY (indkey), indkey::text {BOX_KEY}",
         f"SELECT generate_subscripts(indkey, 1, true), unnest(indkey), array_position(indkey, 1::int2) {BOX_KEY}",
         f"SELECT (information_schema._pg_expandarray(indkey)).*, to_json(indkey) {BOX_KEY}",
         f"SELECT array_lower(proargtypes, 1), array_upper(proargtypes, 1), array_length(proargtypes, 1) {ROUTINES}",
-        f"SELECT array_dims(proargtypes), oidvectortypes(proargtypes), proargtypes::text, ARRAY[proargtypes] {ROUTINES}",
+        f"SELECT array_dims(proargtypes), oidvectortypes(proargtypes), ARRAY[proargtypes] {ROUTINES}",
         "SELECT v, oidvectortypes(v) FROM (VALUES ('25 16'::oidvector), ('1700'), (NULL), ('23 23')) t (v) ORDER BY v",
         "SELECT DISTINCT v FROM (VALUES ('2'::int2vector), ('1 300'), ('2'), ('-1')) t (v) ORDER BY v",
     ],
@@ -93,3 +102,23 @@ def test_answers_are_those_of_postgresql(sessions, group):
 def test_own_system_tables_can_be_joined_with_the_catalog(sessions):
     text = "SELECT c.relkind FROM _pico_table t JOIN pg_class c ON c.relname = t.name WHERE t.name = 'shelf'"
     assert sessions[0].execute(text).fetchall() == [("r",)]
+
+
+@pytest.mark.parametrize(
+    ("value", "text"),
+    [
+        ("oid + 1", "1260"),
+        ("oid::numeric / 2 > 629", "true"),
+        ("relfrozenxid >= 5::xid", "false"),
+        ("relname || relkind || '!'", "pg_classr!"),
+        ("coalesce(relkind, 'none'::text)", "r"),
+        ("ARRAY[relname] = ARRAY['pg_class']", "true"),
+        ("ARRAY[1, 2]::int2vector", "1 2"),
+        ("pg_size_pretty(5)", "5 bytes"),
+        ("pg_table_size(relname) >= 0", "true"),
+        ("has_column_privilege('shelf', 1, 'SELECT')", "true"),
+        ("pg_get_expr(relname::text, 0)", "pg_class"),
+    ],
+)
+def test_forms_that_postgresql_rejects_keep_working(sessions, value, text):
+    assert sessions[0].execute(f"SELECT ({value})::text FROM pg_class WHERE oid = 1259").fetchall() == [(text,)]

@@ -51,6 +51,16 @@ fn is_identifier(ty: &Type) -> bool {
     matches!(ty, Type::Base(base, _) if matches!(*base, Base::OID | Base::XID) || base.is_oid_alias())
 }
 
+/// The type in which an array of the catalog is compared with a constructor such as `ARRAY[1]` or `ARRAY['a']`.
+fn common_array(left: &Type, right: &Type) -> Option<Type> {
+    let element = |ty: &Type| ty.element().map(Type::base).or_else(|| array_of_vector(ty)?.element().map(Type::base));
+    match (element(left)?, element(right)?) {
+        (Base::NAME | Base::CHAR, Base::TEXT) | (Base::TEXT, Base::NAME | Base::CHAR) => Some(Type::TEXT.array()),
+        (Base::INT2 | Base::OID, Base::INT4) | (Base::INT4, Base::INT2 | Base::OID) => Some(Type::INT8.array()),
+        _ => None,
+    }
+}
+
 impl Binder<'_> {
     /// Extends `made_castable` with the casts between the catalog's numbers and all others, and from arrays to vectors.
     pub(crate) fn made_castable_in_catalog(&mut self, value: Expr, target: &Type) -> Result<Expr> {
@@ -70,6 +80,36 @@ impl Binder<'_> {
             _ if is_identifier(target) => Ok(value),
             _ => self.made_castable(value, target),
         }
+    }
+
+    /// With a lenient catalog, a `"char"` among strings is text.
+    pub(super) fn mix_bytes_with_strings(&mut self, values: &mut [&mut Expr]) -> Result<()> {
+        if self.catalog.is_lenient() && values.iter().any(|value| value.ty.category() == Category::STRING) {
+            let mut bytes = values.iter_mut().filter(|value| matches!(value.ty, Type::Base(Base::CHAR, _)));
+            bytes.try_for_each(|byte| self.coerce_in_place(byte, &Type::TEXT))?;
+        }
+        Ok(())
+    }
+
+    /// Converts the arguments of the calls on the catalog's types that picodata accepts, and for which PostgreSQL finds
+    /// no overload or several.
+    pub(crate) fn loosen_catalog_types(&mut self, name: &str, values: &mut [Expr]) -> Result<()> {
+        let wider = match (name, &*values) {
+            ("=" | "<>" | "@>" | "<@" | "&&", [left, right]) => common_array(&left.ty, &right.ty),
+            _ => None,
+        };
+        let has_arrays = values.iter().any(|value| value.ty.element().is_some());
+        for (position, value) in values.iter_mut().enumerate() {
+            let target = match (name, value.ty.base(), &wider) {
+                (_, _, Some(array)) => array.clone(),
+                ("||", Base::CHAR, _) if !has_arrays => Type::TEXT,
+                ("pg_size_pretty", Base::INT2 | Base::INT4 | Base::UNKNOWN, _) => Type::INT8,
+                ("pg_get_expr", Base::TEXT | Base::VARCHAR, _) if position == 0 => Base::PG_NODE_TREE.into(),
+                _ => continue,
+            };
+            *value = self.coerce(std::mem::replace(value, Expr::boolean(false)), &target, CastContext::Explicit)?;
+        }
+        Ok(())
     }
 
     /// Does the part of an allowed cast that concerns the catalog's types. The rest is an ordinary cast.

@@ -178,7 +178,8 @@ impl Binder<'_> {
 
     /// Converts expressions to their common type, and returns it.
     pub(crate) fn unify<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, form: &str) -> Result<Type> {
-        let exprs: Vec<&mut Expr> = exprs.into_iter().collect();
+        let mut exprs: Vec<&mut Expr> = exprs.into_iter().collect();
+        self.mix_bytes_with_strings(&mut exprs)?;
         let common = common_type(exprs.iter().map(|expr| &expr.ty), form)?;
         exprs.into_iter().try_for_each(|expr| self.coerce_in_place(expr, &common))?;
         Ok(common)

@@ -2,14 +2,14 @@
 
 use super::without_parentheses;
 use crate::errors::{at, malformed, unsupported};
-use crate::scope::{folded, idents};
+use crate::scope::{Clause, folded, idents};
 use crate::{Binder, Domain};
 use model::Result;
 use model::interval::IntervalUnitName;
 use model::precision::DIGITS_MAX;
 use scalar::errors::invalid_parameter;
 use scalar::table::CastContext;
-use scalar::{Base, Expr, Modifier, Type};
+use scalar::{Base, Expr, Modifier, Operation, Type};
 use sql_syntax::types::{column_type, dimensions_and_element, spelling, user_type_name};
 use sqlparser::ast::{self, DataType, ExactNumberInfo, IntervalFields};
 use std::sync::Arc;
@@ -77,7 +77,18 @@ impl<'a> Binder<'a> {
         let bound = self.made_castable_in_catalog(bound, &target)?;
         let result =
             self.coerce(bound, &target, CastContext::Explicit).and_then(|it| self.constrained(it, domain.as_deref()));
+        let result = result.map(|it| self.without_old_modifier(it, &target));
         if let ast::Expr::Value(literal) = operand { result.map_err(at(literal.span)) } else { result }
+    }
+
+    /// A cast to a type without a modifier drops that of its operand. Only a result shows that, so a condition stays as
+    /// it is, and can use an index. The operand keeps its own node, whose type may tell a call how to round.
+    fn without_old_modifier(&self, value: Expr, target: &Type) -> Expr {
+        let may_be_shown = !matches!(self.level.clause, Clause::Plain(_) | Clause::Standalone);
+        if may_be_shown && target.modifier() == Modifier::None && value.ty.modifier() != Modifier::None {
+            return Expr::new(Operation::Coalesce, [value], target.clone());
+        }
+        value
     }
 
     /// For a place that cannot apply the constraints of a domain.

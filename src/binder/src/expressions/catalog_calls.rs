@@ -1,6 +1,7 @@
 //! The calls and subscripts whose meaning depends on the catalog's types in a way that no signature can say.
 
 use super::literals::integer;
+use super::{argument_list, is_keyword, without_parentheses};
 use crate::Binder;
 use crate::coercion::{array_of_vector, vector_as_array};
 use crate::errors::{mismatch, unsupported};
@@ -8,7 +9,15 @@ use crate::overloads::{Arguments, resolve_function, syntax_call};
 use model::{Result, Value};
 use scalar::{Base, Expr, Field, Operation, Type, builtins};
 use sql_syntax::set_functions::{EXPAND_ARRAY, EXPANDED_FIELDS};
-use sqlparser::ast::Subscript;
+use sql_syntax::types::{dimensions_and_element, user_type_name};
+use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, Subscript};
+
+/// The forms that return one of their arguments.
+const CHOICES: [&str; 3] = ["coalesce", "greatest", "least"];
+
+fn type_constant(ty: Base) -> Expr {
+    Expr::constant(Value::Integer(ty.0.into()), Base::REGTYPE.into())
+}
 
 /// `information_schema._pg_expandarray`, whose rows have a field of the type of the elements.
 fn expanded(array: Expr) -> Result<Expr> {
@@ -22,13 +31,46 @@ fn expanded(array: Expr) -> Result<Expr> {
 impl<'a> Binder<'a> {
     /// None for a call that its entry describes. Otherwise it takes the arguments.
     pub(super) fn catalog_call(&mut self, name: &str, arguments: &mut Arguments) -> Result<Option<Expr>> {
-        Ok(match (name, &arguments.values[..]) {
+        // In the standard form of a view, the schema is a part of the name.
+        Ok(match (name.strip_prefix("information_schema.").unwrap_or(name), &arguments.values[..]) {
             _ if !arguments.names.is_empty() || arguments.is_variadic => None,
-            ("pg_typeof", [value]) => {
-                Some(Expr::constant(Value::Integer(value.ty.base().0.into()), Base::REGTYPE.into()))
-            }
+            ("pg_typeof", [value]) => Some(type_constant(value.ty.base())),
             (EXPAND_ARRAY, [_]) => Some(expanded(arguments.values.remove(0))?),
             (_, [first, ..]) if array_of_vector(&first.ty).is_some() => self.vector_call(name, arguments)?,
+            _ => None,
+        })
+    }
+
+    /// Binds `pg_typeof`. Its argument is not evaluated.
+    pub(super) fn type_of(&mut self, written: &'a ast::Expr) -> Result<Expr> {
+        let value = self.expr(written)?;
+        let domain = self.domain_of(written, &value)?;
+        Ok(type_constant(domain.map_or_else(|| value.ty.base(), |name| Base::of_user_type(&name))))
+    }
+
+    /// A value does not remember its domain. It shows in a cast, a table's column, and a choice among such values.
+    fn domain_of(&self, written: &ast::Expr, bound: &Expr) -> Result<Option<String>> {
+        Ok(match (without_parentheses(written), &bound.operation) {
+            (ast::Expr::Cast { data_type, .. }, _) if dimensions_and_element(data_type).0 == 0 => {
+                let domain = user_type_name(data_type).map_or(Ok(None), |name| self.catalog.domain(&name))?;
+                domain.map(|domain| domain.name.clone())
+            }
+            (ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_), Operation::Column(id)) => {
+                self.table_uses.iter().find_map(|used| {
+                    let (table, position) = (&used.needs.table, used.columns.iter().position(|it| it == id)?);
+                    self.catalog.column_domain(table, &table.columns.get(position)?.name)
+                })
+            }
+            (ast::Expr::Function(call), _) if CHOICES.iter().any(|name| is_keyword(&call.name, name)) => {
+                let domain = |(written, bound): (&FunctionArg, &Expr)| match written {
+                    FunctionArg::Unnamed(FunctionArgExpr::Expr(written)) => self.domain_of(written, bound),
+                    _ => Ok(None),
+                };
+                let mut all =
+                    argument_list(call)?.iter().zip(&bound.operands).map(domain).collect::<Result<Vec<_>>>()?;
+                all.dedup();
+                all.pop().flatten().filter(|_| all.is_empty())
+            }
             _ => None,
         })
     }

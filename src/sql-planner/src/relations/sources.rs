@@ -11,7 +11,7 @@ use datafusion::common::{DFSchema, TableReference};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, Values};
 use scalar::{ColumnId, Expr, Operation, Type};
-use sql_engine::planning::{MATERIALIZED_PREFIX, is_self_contained};
+use sql_engine::planning::{MATERIALIZED_PREFIX, depends_on_row_order, is_self_contained};
 use std::sync::Arc;
 
 /// A planned query. Its columns are its outputs, and then the values of its `order`.
@@ -68,8 +68,14 @@ impl Planner<'_> {
         let Rows { plan, order } = self.relation(&query.relation)?;
         let exprs = query.outputs.iter().map(|output| &output.value).chain(order.iter().map(|key| &key.value));
         let values = self.lower_all(exprs, plan.schema())?;
+        if !values.iter().any(|value| depends_on_row_order(&value.expr)) {
+            let (plan, columns) = self.project(plan, &values)?;
+            return Ok(Derived { plan, columns, order });
+        }
+        // The calls are made in the order of this query. No later sort is moved below the barrier.
+        let plan = self.sorted(plan, &order)?;
         let (plan, columns) = self.project(plan, &values)?;
-        Ok(Derived { plan, columns, order })
+        Ok(Derived { plan: self.barrier(plan)?, columns, order })
     }
 
     /// Gives the outputs of a query their numbers in the tree around it.

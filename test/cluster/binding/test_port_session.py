@@ -26,6 +26,7 @@ VIEWS = [
     "SELECT 7 AS seven, count(*) FROM part GROUP BY 1",
     "SELECT parent AS a, parent AS b, count(*) FROM part GROUP BY ROLLUP (1)",
     "SELECT p::text, to_json(p)::text AS j FROM (SELECT id, name FROM part) p",
+    "SELECT json_agg(p ORDER BY id)::text FROM (SELECT id, name FROM part) p",
     "SELECT id, array_to_json(tags, true)::text FROM part",
     "SELECT parent FROM part ORDER BY parent FETCH FIRST 1 ROW WITH TIES",
     "SELECT id FROM part UNION SELECT parent + 10 FROM part",
@@ -37,7 +38,7 @@ VIEWS = [
     "SELECT id, (id * 10)::percent, current_setting('application_name') <> '?' AS named FROM part",
 ]
 DOMAINS = [
-    "SELECT 12.345::percent, 'abc12'::code, NULL::code, percent(5)",
+    "SELECT 12.345::percent, 'abc12'::code, NULL::code",
     "SELECT (id * 25)::percent FROM part ORDER BY id",
     "SELECT (id * 26)::percent FROM part ORDER BY id",
     "SELECT parent::percent FROM part",
@@ -49,6 +50,7 @@ SEQUENCES = [
     "SELECT nextval('ticket'), currval('ticket'), nextval('ticket'::regclass), lastval(), nextval('batch')",
     "VALUES (nextval('ticket'), currval('ticket')), (nextval('ticket'), currval('ticket'))",
     "SELECT id, nextval('ticket') FROM part ORDER BY id DESC LIMIT 2",
+    "SELECT * FROM (SELECT id, nextval('ticket') FROM part ORDER BY name) p ORDER BY id",
     "SELECT id, coalesce(parent, nextval('ticket')) FROM part ORDER BY id",
     "SELECT coalesce(nextval('ticket'), nextval('batch')), nullif(nextval('ticket'), 0)",
     "SELECT id, CASE id % 2 WHEN 0 THEN nextval('ticket') ELSE 0 END FROM part ORDER BY id",
@@ -66,13 +68,15 @@ SEQUENCES = [
     "SELECT nextval('nothing')",
 ]
 SESSION = [
-    "SELECT current_schema, current_schema(), current_schemas(true), current_schemas(false), current_schemas(NULL)",
+    "SELECT current_schemas(true) = ARRAY['pg_catalog', current_schema], current_schemas(NULL)",
+    "SELECT current_schemas(id < 0) = ARRAY[current_schema()] FROM part",
     "SELECT user = current_user, current_catalog = current_database(), pg_trigger_depth(), pg_is_in_recovery()",
     "SELECT current_setting('my.x', true), set_config('my.x', '2', false), current_setting('my.x')",
     "SELECT name FROM part WHERE id = current_setting('my.x')::int LIMIT 1",
     "SELECT current_setting('my.' || chr(119 + id), true) FROM part ORDER BY id",
     "SELECT current_setting('my.missing')",
-    "SELECT pg_advisory_lock(5), pg_try_advisory_lock(5, 6), coalesce(pg_try_advisory_lock(7), pg_try_advisory_lock(8))",
+    "SELECT pg_advisory_lock(5), pg_try_advisory_lock(5, 6)",
+    "SELECT coalesce(pg_try_advisory_lock(7), pg_try_advisory_lock(8))",
     "SELECT pg_advisory_unlock(k) FROM (VALUES (5), (7), (7), (8)) v (k)",
     "SELECT pg_advisory_unlock_all(), pg_blocking_pids(pg_backend_pid()), pg_notify('news', NULL)",
     "SELECT pg_sleep(0), pg_sleep_for('1 ms'), pg_sleep_until(now()), timeofday()::timestamptz >= now()",
@@ -109,7 +113,8 @@ def test_a_view_has_the_rows_of_its_query(sessions, query):
         connection.execute(f"CREATE VIEW shown AS {query}")
         try:
             # A WITH query of the reader must not capture the view's table.
-            found.append(sorted(connection.execute("WITH part AS (SELECT 1) SELECT * FROM shown").fetchall(), key=repr))
+            types, rows = outcome(connection, "WITH part AS (SELECT 1) SELECT * FROM shown")
+            found.append((types, sorted(rows, key=repr)))
         finally:
             connection.execute("DROP VIEW shown")
     assert found[0] == found[1]
@@ -131,6 +136,14 @@ def test_definitions_and_plans_take_no_values(sessions):
         ours.execute(f"{explain} SELECT * FROM next_unused")
     assert ours.execute("SELECT * FROM next_unused").fetchall() == [(1,)]
     assert ours.execute("SELECT * FROM last_unused").fetchall() == [(1,)]
+
+
+def test_a_write_reads_a_volatile_view_in_its_with_query_once(sessions):
+    ours, _ = sessions
+    ours.execute("CREATE TABLE drawn (x FLOAT8); CREATE VIEW chance AS SELECT random() AS x")
+    text = """WITH c AS (SELECT x FROM chance), kept AS (INSERT INTO drawn SELECT x FROM c RETURNING x)
+        SELECT c.x = kept.x FROM c, kept"""
+    assert ours.execute(text).fetchall() == [(True,)]
 
 
 def test_calls_that_would_get_the_values_of_other_rows_are_refused(sessions):

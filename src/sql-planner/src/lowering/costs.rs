@@ -36,7 +36,7 @@ const LINEAR: &str = "
     array array_append array_cat array_length array_lower array_ndims array_prepend array_upper cardinality slice
     subscript
 
-    domain_check domain_not_null family host masklen greatest least num_nonnulls num_nulls sort_key
+    domain_check domain_not_null family host masklen greatest least num_nonnulls num_nulls index_key sort_key
 ";
 /// Their time, or the size of their result, may be the product of two operands' lengths.
 const QUADRATIC: &str = "
@@ -45,7 +45,7 @@ const QUADRATIC: &str = "
 ";
 /// Those of NUMERIC compute series.
 const LINEAR_FOR_FLOATS: &str = "^ exp ln log log10 pow power";
-const INFALLIBLE: &str = "gen_random_uuid lower random sort_key trim_scale upper";
+const INFALLIBLE: &str = "gen_random_uuid index_key lower random sort_key trim_scale upper";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cost {

@@ -3,6 +3,7 @@
 //! Each has a *site*, which tells a copy of a call from another call with the same arguments. So a planner may copy
 //! one, as `coalesce` does, and a function on sequences may stand wherever an interpreted function may.
 
+use super::{expr_calls, may_write};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::ScalarFunction;
@@ -48,6 +49,15 @@ pub fn sequence_function(call: &ScalarFunction) -> Option<SequenceFunction> {
 
 pub fn is_sequence_call(call: &ScalarFunction) -> bool {
     sequence_function(call).is_some()
+}
+
+/// Whether the order of the rows matters for the calls in an expression.
+pub fn depends_on_row_order(expr: &Expr) -> bool {
+    expr_calls(expr, |call| match effect_of(call.name()) {
+        Some(Effect::ReadSetting | Effect::Sequence(SequenceFunction::Current | SequenceFunction::Last)) => false,
+        Some(_) => true,
+        None => may_write(call),
+    })
 }
 
 impl ScalarUDFImpl for SitedFunction {

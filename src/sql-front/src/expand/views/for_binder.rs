@@ -3,7 +3,7 @@
 //! A view is stored after the engine's name resolution, so that the callers of all protocols can read it. The binder
 //! gets the standard SQL for the internal forms in that text.
 
-use super::{EXPANDED_BYTES_MAX, EXPANSIONS_MAX, hides_rows, parse_view_query, standard_forms};
+use super::{EXPANDED_BYTES_MAX, EXPANSIONS_MAX, hides_rows, parse_view_query, referenced_relations, standard_forms};
 use crate::expand::calls::keep_functions;
 use crate::parse::old_rules::keep_meaning_of_view;
 use crate::parse::parse_stored;
@@ -19,6 +19,7 @@ use sql_syntax::walk::{self, RewritingVisitor};
 use sql_syntax::{fold_case, literal};
 use sqlparser::ast::{AccessExpr, Expr, ObjectNamePart, Query, SetExpr, Subscript};
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Describes the views of one statement. Each reference parses its view again, so their number and size are limited.
@@ -58,6 +59,24 @@ impl ViewReader {
         };
         Err(Error::new(Code::LimitExceeded, message))
     }
+}
+
+/// Whether the query of any view that `query` reads, directly or through others, passes a test.
+pub(crate) fn reads_view_that(
+    query: &Query,
+    schema: &dyn Schema,
+    test: impl Fn(&Query) -> Result<bool>,
+) -> Result<bool> {
+    let (mut pending, mut seen) = (Vec::from_iter(referenced_relations(query)?), BTreeSet::new());
+    while let Some(name) = pending.pop() {
+        model::budget::checkpoint();
+        let Some(view) = schema.view(&name).filter(|_| seen.insert(name)) else { continue };
+        if test(&*parse_view_query(&view)?)? {
+            return Ok(true);
+        }
+        pending.extend(view.uses.iter().cloned());
+    }
+    Ok(false)
 }
 
 /// Parses the condition of a constraint.
@@ -103,6 +122,8 @@ impl RewritingVisitor for RecordForms<'_> {
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
         if let Some(row) = standard_forms::row_constructor(expr) {
             *expr = row;
+        } else if let Some(rows) = standard_forms::without_first_break(expr) {
+            *expr = rows;
         } else if let Some(elements) = standard_forms::element_texts(expr)? {
             *expr = elements;
         } else if let Expr::CompoundFieldAccess { root, access_chain } = expr

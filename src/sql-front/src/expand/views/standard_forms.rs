@@ -25,6 +25,7 @@ use sql_syntax::parts::{column, quoted};
 use sql_syntax::search_and_cycle::{NEXT_PREFIX, TRAVERSAL_COLUMN_PREFIX};
 use sql_syntax::set_functions::{EXPAND_ARRAY, UNNEST, set_function_of_array_function};
 use sql_syntax::walk::{self, RewritingVisitor};
+use sql_syntax::whole_rows::JSON_LINE_BREAK;
 use sqlparser::ast::{
     AccessExpr, Array, BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
     GroupByExpr, Ident, ObjectName, ObjectNamePart, Query, Select, SelectItem, SetExpr, TableAlias,
@@ -101,6 +102,20 @@ pub(super) fn element_texts(expr: &Expr) -> Result<Option<Expr>> {
     }
     arguments[0] = array_of(*query);
     Ok(Some(builtin_call("array_to_string", arguments)))
+}
+
+/// In `json_agg` of whole rows, resolution puts a line break before each. Returns the call without the first of them.
+pub(super) fn without_first_break(expr: &Expr) -> Option<Expr> {
+    let ("json_agg", arguments) = call_of(expr)? else { return None };
+    let [Expr::Cast { expr: row, .. }] = &arguments[..] else { return None };
+    let mut row = &**row;
+    while let Expr::Nested(inner) = row {
+        row = inner;
+    }
+    let Expr::BinaryOp { left, op: BinaryOperator::StringConcat, .. } = row else { return None };
+    let text = |text: &str| literal::expression(&Value::Text(text.into()));
+    let arguments = [cast(expr.clone(), DataType::Text), text(&format!(r"^\[{JSON_LINE_BREAK}")), text("[")];
+    (string(left)? == JSON_LINE_BREAK).then(|| cast(builtin_call("regexp_replace", arguments), DataType::JSON))
 }
 
 /// PostgreSQL refuses a bare constant in GROUP BY, where resolution has put it in the place of its alias.

@@ -6,7 +6,7 @@ from binding.servers import binder_environment
 from harness import pg
 
 BOOL, INT8, INT2, INT4, TEXT, FLOAT8, DATE, TIMESTAMP, TIMESTAMPTZ = 16, 20, 21, 23, 25, 701, 1082, 1114, 1184
-NUMERIC, INT4_ARRAY = 1700, 1007
+NUMERIC, INT4_ARRAY, VARCHAR = 1700, 1007, 1043
 
 TABLES = [
     "CREATE TABLE parcel (id INT PRIMARY KEY, label VARCHAR(12), code CHAR(4), weight NUMERIC(7,3), fee NUMERIC,"
@@ -118,6 +118,20 @@ def test_assignments_convert_as_in_postgresql(sessions, executor):
     for text in WRITES:
         ours, theirs = (outcome(connection.pgconn.exec_(text.encode())) for connection in sessions)
         assert theirs[0] is None and ours == theirs, text
+
+
+def test_a_declared_string_can_stand_for_a_number(sessions):
+    found = sessions[0].pgconn.exec_params(b"SELECT label FROM parcel WHERE id + 0 = $1", [b"2"], [TEXT])
+    assert outcome(found) == (None, [VARCHAR], [[b"tube"]])
+
+
+def test_a_number_of_many_digits_is_rounded_to_its_column(sessions):
+    product = "(id / 3.0) * (id / 7.0) * (id / 9.0)"
+    for connection in sessions:
+        connection.execute(f"INSERT INTO parcel (id, weight) SELECT id + 10, {product} FROM parcel")
+        connection.execute(f"UPDATE parcel SET weight = {product} * 5 WHERE id < 10")
+    ours, theirs = (outcome(it.pgconn.exec_(b"SELECT weight FROM parcel ORDER BY id")) for it in sessions)
+    assert ours == theirs
 
 
 def test_a_new_table_has_the_types_of_its_query(sessions):

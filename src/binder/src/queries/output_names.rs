@@ -34,10 +34,11 @@ fn type_name(ty: &Type) -> String {
     }
 }
 
-/// The name of an enum or a domain, without its schema.
+/// The name of an enum or a domain without its schema, or that of an array type such as `_int4`.
 fn user_type_of(written: &ast::DataType) -> Option<String> {
     let ast::DataType::Custom(name, _) = dimensions_and_element(written).1 else { return None };
-    user_type_name(written).and(name.0.last()?.as_ident().map(folded))
+    let name = folded(name.0.last()?.as_ident()?);
+    (name.starts_with('_') || user_type_name(written).is_some()).then_some(name)
 }
 
 fn own_name(written: &ast::Expr, subquery: Option<&Subquery>) -> Option<String> {

@@ -3,8 +3,7 @@
 //! A write is split into queries, as its execution is. They are bound in the order in which PostgreSQL reads the
 //! clauses, because the first use of a parameter decides its type.
 
-use super::casts::typed_text;
-use super::parameters::placeholder;
+use super::casts::{placeholder, typed_text};
 use super::{CacheableDescription, are_literals_values};
 use crate::dml::query_of;
 use crate::expand::overloads;
@@ -16,7 +15,7 @@ use crate::statement::returning::with_extra_sources;
 use crate::statement::{Assignment, Call, Compound, Insert, InsertSource, OnConflict, SchemaAction, Statement};
 use crate::submission::is_task_insert;
 use model::types::DECIMAL_PRECISION_MAX;
-use model::{ColumnType, Result};
+use model::{ColumnType, Result, sqlstate};
 use postgres::types::{Description, Field, NO_MODIFIER, Type};
 use sql_cluster::Schema;
 use sql_syntax::parts::{self, column, select};
@@ -29,6 +28,9 @@ use sqlparser::ast::{DataType, Expr, Query, SelectItem, SetExpr, TableWithJoins,
 const PLAN_COLUMN: &str = "QUERY PLAN";
 /// The number of values that one query binds.
 const CHUNK_VALUES: usize = 1_000;
+/// The errors that other types of the parameters may avoid.
+const TYPE_ERRORS: [&str; 3] =
+    [sqlstate::UNDEFINED_FUNCTION, sqlstate::AMBIGUOUS_FUNCTION, sqlstate::DATATYPE_MISMATCH];
 
 /// None for a statement that returns no rows.
 type Fields = Option<Vec<Field>>;
@@ -45,12 +47,16 @@ pub(super) fn describe(
     let declared = |at| given.get(at).copied().filter(|ty| *ty != Type::UNSPECIFIED).unwrap_or(Type::UNKNOWN);
     let parameters = (0..count).map(declared).chain(parsed.uses_current_user.then_some(Type::NAME)).collect();
     let mut describer = Describer { engine, names: NameResolver { schema, text }, parameters };
-    let fields = describer.statement(&parsed.statement)?;
+    let fields = describer.lenient_statement(&parsed.statement)?;
     let mut parameters = describer.parameters;
     parameters.truncate(count);
     parameters.extend((count..given.len()).map(declared));
     parameters.iter_mut().filter(|ty| **ty == Type::UNKNOWN).for_each(|ty| *ty = Type::TEXT);
     let typed_text = typed_text(text, &parsed.statement, &parameters[..count], schema)?;
+    // The client sends a value in the format of the type that it has declared.
+    for (at, ty) in parameters.iter_mut().enumerate().filter(|(at, _)| declared(*at) != Type::UNKNOWN) {
+        *ty = declared(at);
+    }
     // The precision in `localtime(3)` is a literal.
     let has_written_precision = |field: &Field| {
         matches!(field.ty, Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ)
@@ -123,6 +129,26 @@ fn mark_inserted_parameters(query: &mut Query, types: &[DataType]) {
 }
 
 impl Describer<'_> {
+    /// Also accepts two uses of parameters that PostgreSQL refuses, and that picodata has always run: a declared string
+    /// in place of another type, as JDBC sends it, and a parameter without a type in a call such as `to_json($1)`.
+    fn lenient_statement(&mut self, statement: &Statement) -> Result<Fields> {
+        let declared = self.parameters.clone();
+        let error = match self.statement(statement) {
+            Err(error) if TYPE_ERRORS.contains(&error.sqlstate()) => error,
+            described => return described,
+        };
+        let without_strings = |ty: &Type| if matches!(*ty, Type::TEXT | Type::VARCHAR) { Type::UNKNOWN } else { *ty };
+        let with_texts = |ty: &Type| if *ty == Type::UNKNOWN { Type::TEXT } else { *ty };
+        let attempts = [declared.iter().map(without_strings).collect(), declared.iter().map(with_texts).collect()];
+        for parameters in attempts.into_iter().filter(|attempt: &Vec<Type>| *attempt != declared) {
+            self.parameters = parameters;
+            if let Ok(fields) = self.statement(statement) {
+                return Ok(fields);
+            }
+        }
+        Err(error)
+    }
+
     fn statement(&mut self, statement: &Statement) -> Result<Fields> {
         let (table, alias, returning) = match statement {
             Statement::Query(query) => return self.query(query.clone()).map(Some),

@@ -3,7 +3,6 @@
 //! An execution gets only their values, and treats each as a literal. So the text gets a CAST around each parameter.
 //! It is left out where a literal means the same, as in `id = $1`, so that a statement on keys is still recognised.
 
-use super::parameters::placeholder;
 use crate::names::Relation;
 use crate::statement::traversal::walk_statement;
 use crate::statement::{Assignment, InsertSource, OnConflict, SchemaAction, Statement};
@@ -14,10 +13,21 @@ use sql_cluster::Schema;
 use sql_syntax::fold_case;
 use sql_syntax::parts::quoted_text;
 use sql_syntax::walk::{self, RewritingVisitor};
-use sqlparser::ast::{BinaryOperator, Expr, LimitClause, Query, TableFactor};
+use sqlparser::ast::{self, BinaryOperator, Expr, LimitClause, Query, TableFactor, ValueWithSpan};
 use sqlparser::tokenizer::Location;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// Returns the index and the place of a placeholder; None for any other expression.
+pub fn placeholder(expr: &Expr) -> Option<(usize, Location)> {
+    match expr {
+        Expr::Nested(inner) => placeholder(inner),
+        Expr::Value(ValueWithSpan { value: ast::Value::Placeholder(name), span }) => {
+            Some((name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)?, span.start))
+        }
+        _ => None,
+    }
+}
 
 fn is_integer(ty: Type) -> bool {
     matches!(ty, Type::INT2 | Type::INT4 | Type::INT8)

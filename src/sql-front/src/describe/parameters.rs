@@ -4,6 +4,7 @@
 //! string there, and a small BIGINT is an INTEGER. Where that would change the result, the statement's text gets a
 //! CAST. Where it would not, as in `day = $1`, the text stays the same, and so does the way in which it runs.
 
+pub use super::casts::placeholder;
 use super::rules::{InferredType, NOT_INFERRED, UNTYPED, is_integer, is_known, is_number};
 use crate::params::substitute;
 use crate::parse::Parsed;
@@ -15,7 +16,7 @@ use sql_syntax::UNNAMED_COLUMN;
 use sql_syntax::dialect::PicodataDialect;
 use sql_syntax::parts::quoted_text;
 use sql_syntax::walk::{self, RewritingVisitor};
-use sqlparser::ast::{self, CastKind, Expr, Ident, Query, Select, SelectItem, ValueWithSpan};
+use sqlparser::ast::{CastKind, Expr, Ident, Query, Select, SelectItem};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Location;
 use std::collections::{BTreeMap, HashMap};
@@ -31,17 +32,6 @@ pub struct Parameters {
     casts: BTreeMap<Location, Type>,
     /// The quoted names of the enums that the client has declared. Without a CAST, their labels are ordered as text.
     enums: HashMap<Type, String>,
-}
-
-/// Returns the index and the place of a placeholder; None for any other expression.
-pub fn placeholder(expr: &Expr) -> Option<(usize, Location)> {
-    match expr {
-        Expr::Nested(inner) => placeholder(inner),
-        Expr::Value(ValueWithSpan { value: ast::Value::Placeholder(name), span }) => {
-            Some((name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)?, span.start))
-        }
-        _ => None,
-    }
 }
 
 /// Whether a parameter of this type loses its type when its value is substituted as a literal.

@@ -1,5 +1,5 @@
-//! The binder computes a NUMERIC with all its digits, and a result has one that no decimal holds as its text. The storage
-//! reads only decimals, so such a value is first rounded to the scale of its column.
+//! The binder computes a NUMERIC with all its digits, and a result has one that no decimal holds as its text. The
+//! storage reads only decimals, so such a value is first rounded to the scale of its column.
 
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{ColumnType, Result, Value};

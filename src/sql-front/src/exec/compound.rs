@@ -7,6 +7,7 @@
 use super::Execution;
 use super::row_arrays::RowArrays;
 use crate::dml::{PendingWrites, Retries, RowCheck};
+use crate::expand::views::for_binder::reads_view_that;
 use crate::queries::QueryRequest;
 use crate::rights::required_rights;
 use crate::statement::compound::Definitions;
@@ -137,7 +138,9 @@ impl Execution<'_> {
     }
 
     pub(super) fn is_nondeterministic(&self, query: &Query) -> Result<bool> {
-        self.executor.engine.is_nondeterministic(&*self.bind_for_explain(query, &*self.cluster.schema())?)
+        let (schema, test) = (self.cluster.schema(), |query: &Query| self.executor.engine.is_nondeterministic(query));
+        let query = self.bind_for_explain(query, &*schema)?;
+        Ok(test(&query)? || schema.uses_binder() && reads_view_that(&query, &*schema, test)?)
     }
 
     /// Runs a query, and returns one with the same columns that has its rows, or those of `returned`, as literals.

@@ -157,7 +157,7 @@ fn is_wide(ty: ColumnType) -> bool {
     matches!(ty.scalar(), ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, scale: WIDE_SCALE_MIN.. })
 }
 
-/// Names the type of a new column. Only the binder's description has the lengths of strings and the precisions of times.
+/// Names the type of a new column. Only a description has the lengths of strings and the precisions of times.
 fn type_text(stored: ColumnType, described: Option<&Field>) -> String {
     let is_declarable = |field: &&Field| match field.ty.element().unwrap_or(field.ty) {
         Type::VARCHAR | Type::VARBIT | Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ => true,

@@ -1,5 +1,5 @@
-//! Finds the scales for the NUMERIC columns of a new table. A column has one scale, and the binder gives each value of a
-//! quotient or a wide product its own. So the rows are read before the table is created.
+//! Finds the scales for the NUMERIC columns of a new table. A column has one scale, and the binder gives each value of
+//! a quotient or a wide product its own. So the rows are read before the table is created.
 
 use crate::decimal_scale::NeededDigits;
 use crate::queries::RowStream;

@@ -1,8 +1,8 @@
 //! Binds the query of a user's function in the place of its call, so that it runs wherever the statement does.
 //!
 //! Like that of a view, the query gets a binder of its own. Each placeholder becomes a copy of its argument, whose
-//! columns count as those of an enclosing query. An argument that is long or volatile, or has a subquery, is not copied:
-//! a new column stands for it until its uses are known.
+//! columns count as those of an enclosing query. An argument that is long or volatile, or has a subquery, is not
+//! copied: a new column stands for it until its uses are known.
 //!
 //! A call stays a call if its query cannot be bound in this way. The interpreter then runs it, or reports its error.
 

@@ -8,7 +8,7 @@ use super::reads_any;
 use crate::errors::{WINDOWING_ERROR, invalid, malformed, refuse_present, unsupported};
 use crate::overloads::syntax_entry;
 use crate::relation::{AggregateCall, Computed, Output, SortKey, WindowCall};
-use crate::scope::{Clause, folded_parts};
+use crate::scope::Clause;
 use crate::{Binder, RoutineDescription};
 use model::{Error, Result, sqlstate};
 use scalar::order::check_comparable;
@@ -43,7 +43,7 @@ impl<'a> Binder<'a> {
 
     /// Binds the call of a user's function or aggregate in an expression.
     pub(super) fn user_call(&mut self, function: &'a ast::Function, routines: &[RoutineDescription]) -> Result<Expr> {
-        let name = folded_parts(&function.name)?.pop().unwrap_or_default();
+        let name = routines.first().map(|routine| routine.label.clone()).unwrap_or_default();
         // The routines of a name are either all aggregates, or none.
         if routines.iter().any(|routine| routine.is_aggregate) {
             return self.in_arguments(function, |binder| binder.user_aggregate(&name, function, routines));

@@ -7,6 +7,7 @@ use crate::errors::{mismatch, unsupported};
 use model::{Error, Result, Value, sqlstate};
 use scalar::table::{CastContext, Parameter, Pattern, Signature, Volatility};
 use scalar::{Entry, Expr, Field, Operation, Type};
+use sqlparser::ast;
 
 /// A user's function or aggregate.
 #[derive(Clone)]
@@ -15,6 +16,8 @@ pub struct RoutineDescription {
     pub number: usize,
     /// The catalog's name, which no other overload has.
     pub name: String,
+    /// Its name in SQL without the schema, which its column and its item in FROM get.
+    pub label: String,
     /// Its input parameters.
     pub parameters: Vec<RoutineParameter>,
     /// Whether the last parameter is an array that collects the remaining arguments.
@@ -138,6 +141,12 @@ impl Binder<'_> {
             Operation::Routine(number) => self.catalog.result_shape(number),
             _ => ResultShape::default(),
         }
+    }
+
+    /// The name of an output that is the call of a user's function. The call may have a stored name.
+    pub(crate) fn called_name(&self, output: &ast::Expr) -> Option<String> {
+        let ast::Expr::Function(call) = sql_syntax::call::naming_part(output) else { return None };
+        self.catalog.routines(&call.name).ok()?.pop().map(|routine| routine.label)
     }
 
     /// Whether two equal expressions may be computed once. Unlike the tree, the catalog knows users' functions.

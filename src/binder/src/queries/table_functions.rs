@@ -4,7 +4,7 @@ use super::from::check_no_types;
 use crate::Binder;
 use crate::errors::{at, invalid, malformed};
 use crate::relation::{Computed, Query, Relation, Source, Step};
-use crate::scope::{FromItem, NamedColumn, folded, folded_parts};
+use crate::scope::{FromItem, NamedColumn, folded};
 use model::{Result, Value, sqlstate};
 use scalar::{Base, Expr, Field, Operation, Type};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, Spanned, TableAlias};
@@ -18,9 +18,9 @@ impl<'a> Binder<'a> {
         alias: Option<&TableAlias>,
     ) -> Result<(Relation, FromItem)> {
         let routines = self.catalog.routines(written)?;
-        let name = match folded_parts(written)?.pop() {
-            Some(last) if !routines.is_empty() => last,
-            _ => self.builtin_name(written)?,
+        let name = match routines.first() {
+            Some(routine) => routine.label.clone(),
+            None => self.builtin_name(written)?,
         };
         let plain = |it: &'a FunctionArg| {
             if let FunctionArg::Unnamed(FunctionArgExpr::Expr(it)) = it { Some(it) } else { None }

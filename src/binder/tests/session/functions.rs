@@ -22,6 +22,7 @@ impl Session {
             number,
             parameters: function.inputs.iter().map(parameter).collect(),
             name: function.name.clone(),
+            label: function.name.clone(),
             is_variadic: false,
             is_aggregate: false,
             refusal: None,

@@ -88,6 +88,7 @@ impl DescribedRoutines {
         let description = RoutineDescription {
             number: self.routines.borrow().len(),
             name: routine.name.clone(),
+            label: schema.split_name(routine.sql_name()).1.to_owned(),
             parameters,
             is_variadic: routine.inputs().any(|it| it.mode == ParameterMode::Variadic),
             is_aggregate: routine.aggregate.is_some(),

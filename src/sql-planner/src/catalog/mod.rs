@@ -70,6 +70,11 @@ impl Catalog for SchemaCatalog<'_> {
         self.describe_routines(name)
     }
 
+    fn column_domain(&self, table: &TableDescription, column: &str) -> Option<String> {
+        let table = self.schema.table(&table.name)?;
+        Some(table.columns[table.column_position(column)?].domain.as_ref()?.name.clone())
+    }
+
     fn routine_body(&self, routine: usize) -> Result<Option<Arc<binder::RoutineBody>>> {
         self.body_of(routine)
     }

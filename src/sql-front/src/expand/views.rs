@@ -208,7 +208,8 @@ impl Expansion<'_> {
         for from in &mut select.from {
             if let TableFactor::Derived { subquery, alias: Some(alias), .. } = &mut from.relation {
                 std::mem::swap(subquery, &mut inner);
-                alias.name = quoted(if hides_rows(view, self.schema) { SECURITY_BARRIER_ALIAS } else { view.name.as_str() });
+                alias.name =
+                    quoted(if hides_rows(view, self.schema) { SECURITY_BARRIER_ALIAS } else { view.name.as_str() });
             }
         }
         Ok(query)

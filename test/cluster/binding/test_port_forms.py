@@ -1,4 +1,4 @@
-"""The names and forms that the port accepts with the binder: each beside a statement of PostgreSQL that means the same."""
+"""The names and forms that the port accepts with the binder, each beside its counterpart in PostgreSQL."""
 
 import psycopg
 import pytest
@@ -11,7 +11,8 @@ TABLES = [
     " noted TEXT, day DATE, ref UUID, is_full BOOLEAN, marks INT[], doc JSON)",
     """INSERT INTO crate VALUES
     (1, 1, 2, 7.5, 1.50, 'oak.red.old', '2031-04-05', '2031-04-05', NULL, TRUE, '{4,NULL,2,4}', '{"a": 1}'),
-    (2, 1, 5, NULL, 2.25, 'Ясень', '2031-01-01', '2031-02-01', 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', FALSE, '{}', '[]'),
+    (2, 1, 5, NULL, 2.25, 'Ясень', '2031-01-01', '2031-02-01',
+        'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', FALSE, '{}', '[]'),
     (3, 1, 2, 1.25, 9.00, '12', NULL, NULL, NULL, NULL, NULL, NULL),
     (4, 2, NULL, NULL, NULL, NULL, NULL, '2031-03-01', NULL, FALSE, '{7}', '3')""",
 ]
@@ -41,15 +42,19 @@ ITEMS = {
     "get_field(struct(id, label), 'c1'), make_map('k', id)['k']": "label, id",
     "last_value(weight) IGNORE NULLS OVER (PARTITION BY kind ORDER BY id)": "(SELECT weight FROM crate c"
     " WHERE c.kind = crate.kind AND c.id <= crate.id AND weight IS NOT NULL ORDER BY id DESC LIMIT 1)",
-    "count(DISTINCT size) OVER (PARTITION BY kind)": "(SELECT count(DISTINCT size) FROM crate c WHERE c.kind = crate.kind)",
+    "count(DISTINCT size) OVER (PARTITION BY kind)": "(SELECT count(DISTINCT size) FROM crate c"
+    " WHERE c.kind = crate.kind)",
     "random() BETWEEN 0.7 AND 0.3, (floor(random() * 2), 0) <= (1, 0)": "FALSE, TRUE",
 }
 QUERIES = {
-    "SELECT id, rank() OVER (PARTITION BY kind ORDER BY price DESC) AS r FROM crate QUALIFY r = 1 ORDER BY id": "SELECT *"
-    " FROM (SELECT id, rank() OVER (PARTITION BY kind ORDER BY price DESC) AS r FROM crate) c WHERE r = 1 ORDER BY id",
+    "SELECT id, rank() OVER (PARTITION BY kind ORDER BY price DESC) AS r FROM crate QUALIFY r = 1 ORDER BY id": (
+        "SELECT * FROM (SELECT id, rank() OVER (PARTITION BY kind ORDER BY price DESC) AS r FROM crate) c"
+        " WHERE r = 1 ORDER BY id"
+    ),
     "SELECT kind, count(*) AS n FROM crate GROUP BY kind HAVING n > 0 ORDER BY -n": "SELECT kind, count(*) FROM crate"
     " GROUP BY kind ORDER BY 2 DESC",
-    "SELECT mean(size), median(size), max(is_full), approx_distinct(size), count(size, day), any_value(ref) FROM crate": (
+    "SELECT mean(size), median(size), max(is_full), approx_distinct(size), count(size, day), any_value(ref)"
+    " FROM crate": (
         "SELECT avg(size), percentile_cont(0.5) WITHIN GROUP (ORDER BY size), bool_or(is_full), count(DISTINCT size),"
         " count(size + (day - day)), max(ref::text)::uuid FROM crate"
     ),
@@ -128,7 +133,7 @@ def test_a_users_function_hides_an_unlisted_one(sessions):
     ("extension", "items"),
     [
         ("pgcrypto", "digest(label, 'sha1')"),
-        ("pgcrypto", "public.hmac(label, 'key', 'sha384'), length(gen_random_bytes(id))"),
+        ("pgcrypto", "hmac(label, 'key', 'sha384'), length(gen_random_bytes(id))"),
         ("uuid-ossp", "uuid_generate_v5(uuid_ns_oid(), label), uuid_nil(), substr(uuid_generate_v1()::text, 15, 1)"),
     ],
 )

@@ -125,6 +125,9 @@ impl<'a> Binder<'a> {
             let text = self.expr(text)?;
             return self.call(name, [text, untyped(form.value.to_uppercase())]);
         }
+        if let ("pg_typeof", [FunctionArg::Unnamed(FunctionArgExpr::Expr(value))]) = (name, written) {
+            return self.type_of(value);
+        }
         let mut arguments = self.arguments_of(name, written)?;
         if let Some(call) = self.catalog_call(name, &mut arguments)? {
             return Ok(call);

@@ -188,6 +188,10 @@ impl<'a> Binder<'a> {
     pub(crate) fn jsonb_subscript(&mut self, subscript: &'a Subscript) -> Result<Expr> {
         let Subscript::Index { index } = subscript else { return Err(mismatch("jsonb has no slices")) };
         let index = self.expr(index)?;
+        if self.catalog.is_lenient() && matches!(index.ty.base(), Base::INT8 | Base::NUMERIC | Base::FLOAT8) {
+            let ty = if index.ty.base() == Base::INT8 { Type::INT4 } else { Type::TEXT };
+            return self.coerce(index, &ty, CastContext::Explicit);
+        }
         let ty = [Type::TEXT, Type::INT4].into_iter().find(|ty| is_implicit(&index.ty, ty));
         let ty =
             ty.ok_or_else(|| mismatch(format!("a subscript of jsonb must be text or integer, not {}", index.ty)))?;

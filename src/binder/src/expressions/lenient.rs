@@ -1,5 +1,5 @@
-//! The forms that picodata accepts and PostgreSQL rejects, and that no single entry can describe. They apply only if the
-//! catalog is lenient.
+//! The forms that picodata accepts and PostgreSQL rejects, and that no single entry can describe. They apply only if
+//! the catalog is lenient.
 
 use super::containers::field;
 use super::literals::untyped;

@@ -98,19 +98,34 @@ impl Binder<'_> {
     ///
     /// Errors: as `resolve_function`.
     pub(crate) fn choose_function(&mut self, name: &str, arguments: &mut Arguments) -> Result<Resolved> {
-        if name == "count" && arguments.values.len() > 1 && self.catalog.is_lenient() {
-            arguments.values = vec![self.record_unless_null(std::mem::take(&mut arguments.values))?];
-        }
-        if name == "approx_percentile_cont_with_weight"
-            && let [weight, _, .., value] = &arguments.values[..]
-        {
-            // The weight is written as a direct argument, but belongs to each row.
-            let float = Type::from(Base::FLOAT8);
-            let mut pair = vec![self.copy(value)?, self.copy(weight)?];
-            pair.iter_mut().try_for_each(|it| self.coerce_in_place(it, &float))?;
-            arguments.values = vec![arguments.values.remove(1), array_constructor(pair, float)?];
+        if self.catalog.is_lenient() {
+            self.adapt_arguments(name, &mut arguments.values)?;
         }
         self.choose(name, false, arguments)
+    }
+
+    /// Rewrites the arguments that PostgreSQL rejects and that no signature can describe.
+    fn adapt_arguments(&mut self, name: &str, values: &mut Vec<Expr>) -> Result<()> {
+        match (name, &values[..]) {
+            ("count", [_, _, ..]) => *values = vec![self.record_unless_null(std::mem::take(values))?],
+            // The weight is written as a direct argument, but belongs to each row.
+            ("approx_percentile_cont_with_weight", [weight, _, .., value]) => {
+                let float = Type::from(Base::FLOAT8);
+                let mut pair = vec![self.copy(value)?, self.copy(weight)?];
+                pair.iter_mut().try_for_each(|it| self.coerce_in_place(it, &float))?;
+                *values = vec![values.remove(1), array_constructor(pair, float)?];
+            }
+            ("json_build_object" | "jsonb_build_object" | "json_object_agg" | "jsonb_object_agg", _) => {
+                let has_parts =
+                    |ty: &Type| ty.element().is_some() || matches!(ty.base(), Base::RECORD | Base::JSON | Base::JSONB);
+                for key in values.iter_mut().step_by(2).filter(|key| has_parts(&key.ty)) {
+                    let value = std::mem::replace(key, Expr::boolean(false));
+                    *key = self.coerce(value, &Type::TEXT, CastContext::Explicit)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     pub(super) fn choose(&mut self, name: &str, is_operator: bool, arguments: &mut Arguments) -> Result<Resolved> {

@@ -85,7 +85,8 @@ fn resolve<T>(
 ) -> Result<Resolved<T>> {
     const HINT: &str = "check the arguments, or add explicit casts";
     let missing = || Error::new(Code::NoSuchFunction, format!("{} does not exist", call())).with_hint(HINT);
-    let (fitting, others): (Vec<_>, Vec<_>) = candidates.partition(|it| Substitution::find(&it.patterns, types).is_some());
+    let (fitting, others): (Vec<_>, Vec<_>) =
+        candidates.partition(|it| Substitution::find(&it.patterns, types).is_some());
     // `int2vector` and `oidvector` stand for arrays where no overload takes them as they are.
     if fitting.is_empty() && types.iter().any(|ty| ty.base().is_vector()) {
         let arrays: Vec<Type> = types.iter().map(|ty| array_of_vector(ty).unwrap_or_else(|| (*ty).clone())).collect();

@@ -185,7 +185,8 @@ impl<'a> Binder<'a> {
             return outputs.map(expanded);
         }
         let value = self.expr(expr)?;
-        let name = alias.unwrap_or_else(|| output_name(expr, &value, &self.subqueries));
+        let name = alias.or_else(|| self.called_name(expr));
+        let name = name.unwrap_or_else(|| output_name(expr, &value, &self.subqueries));
         Ok(vec![SelectItem { output: Output { name, value }, written: Some(expr) }])
     }
 

@@ -24,14 +24,13 @@ use crate::plan::unnest::{columns_read_by_subqueries, has_subquery, lateral_subq
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType, Spans};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    BinaryExpr, Distinct, Expr, Filter, Join, Limit, LogicalPlan, Operator, Projection, Sort, Subquery,
+    BinaryExpr, Distinct, Expr, Filter, Join, Limit, LogicalPlan, Operator, Projection, Sort, SortExpr, Subquery,
 };
 use datafusion::prelude::ident;
 use generics::Tree;
-use sql_functions::functions::interpreted::{InterpretedFunction, callee_of};
+use sql_functions::functions::interpreted::callee_of;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -257,20 +256,11 @@ fn sort_first(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
         }
         sorted.push(LogicalPlan::Sort(Sort { expr, input: Arc::new(input.clone()), fetch: sort.fetch }));
     }
-    let is_reordered = joins_subquery(&upper) && plan_calls(&upper, is_call_of_binder);
+    // A subquery becomes a join, which does not keep the order of the rows.
+    let is_reordered = upper.expressions().iter().any(has_subquery);
     let moved = with_inputs(upper, sorted)?;
     let again = |input| LogicalPlan::Sort(Sort { input: Arc::new(input), ..sort.clone() });
     Ok(Transformed::yes(if is_reordered { again(moved) } else { moved }))
-}
-
-/// Whether a node has a correlated subquery. It becomes a join, which does not keep the order of the rows.
-fn joins_subquery(node: &LogicalPlan) -> bool {
-    node.expressions().iter().any(|expr| !columns_read_by_subqueries(expr).is_ok_and(|read| read.is_empty()))
-}
-
-/// The binder's plans have their LIMIT below the select list, so a second sort does not keep it above the calls.
-fn is_call_of_binder(call: &ScalarFunction) -> bool {
-    InterpretedFunction::of(&call.func).is_some_and(|function| function.forms.is_some())
 }
 
 /// Moves the items that a sort reads and that cannot be copied to a lower projection. Returns None if that would leave
@@ -313,10 +303,31 @@ fn call_sites(expr: &Expr) -> DfResult<HashSet<usize>> {
     Ok(sites)
 }
 
+/// Like `projects_calls`, and looks through the sorts that `sort_first` has repeated.
+fn limits_calls(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(list) => node_has_calls(plan) || limits_calls(&list.input),
+        LogicalPlan::SubqueryAlias(alias) => limits_calls(&alias.input),
+        LogicalPlan::Sort(sort) => limits_calls(&sort.input) && is_sorted_below(&sort.input, sort.expr.clone()),
+        _ => false,
+    }
+}
+
+fn is_sorted_below(plan: &LogicalPlan, keys: Vec<SortExpr>) -> bool {
+    let input = match plan {
+        LogicalPlan::Sort(sort) => return sort.expr == keys,
+        LogicalPlan::Projection(list) => &list.input,
+        LogicalPlan::SubqueryAlias(alias) => &alias.input,
+        _ => return false,
+    };
+    let below = |key: SortExpr| Ok(SortExpr { expr: in_terms_of_input(key.expr, plan, input)?, ..key });
+    keys.into_iter().map(below).collect::<DfResult<_>>().is_ok_and(|keys| is_sorted_below(input, keys))
+}
+
 /// Moves a LIMIT below the select list that it reads.
 fn limit_first(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     match &node {
-        LogicalPlan::Limit(limit) if projects_calls(&limit.input) => {
+        LogicalPlan::Limit(limit) if limits_calls(&limit.input) => {
             let limited =
                 |input: &LogicalPlan| LogicalPlan::Limit(Limit { input: Arc::new(input.clone()), ..limit.clone() });
             let inputs = limit.input.inputs().into_iter().map(limited).collect();

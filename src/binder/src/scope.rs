@@ -6,8 +6,10 @@ use crate::expressions::reads_any;
 use crate::queries::Lockable;
 use crate::relation::{AggregateCall, Computed, Output, WindowCall};
 use model::error::closest_name;
+use model::table::is_hidden_name;
 use model::{Code, Error, Result, Value, sqlstate};
 use scalar::{ColumnId, Expr, Field, Operation};
+use sql_syntax::whole_rows::ROW_NUMBER_COLUMN;
 use sqlparser::ast::{self, Ident};
 use sqlparser::tokenizer::Span;
 
@@ -238,8 +240,11 @@ impl<'a> Binder<'a> {
     fn qualified_name(&mut self, table: &[&Ident], name: &str) -> Result<Expr> {
         let (level, item) = self.item(table)?;
         let known = item.columns.iter().map(|column| column.name.as_str());
-        let id = find_column(item.columns.iter().chain(&item.system_columns), name)?
-            .ok_or_else(|| no_such_column(name, known))?;
+        let missing = || {
+            let table = table.last().map(|last| folded(last)).unwrap_or_default();
+            Error { message: format!("column {table}.{name} does not exist"), ..no_such_column(name, known) }
+        };
+        let id = find_column(item.columns.iter().chain(&item.system_columns), name)?.ok_or_else(missing)?;
         Ok(self.refer_to(level, id))
     }
 
@@ -277,7 +282,10 @@ impl<'a> Binder<'a> {
     /// A row that an outer join has not found is NULL, and no record of NULLs.
     fn row_of(&mut self, table: &[&Ident]) -> Result<Expr> {
         let (level, &FromItem { ref columns, mark, .. }) = self.item(table)?;
-        let record = self.outputs_of(level, columns.clone()).and_then(|fields| self.record(fields))?;
+        // The front end's queries for writes add a number to each row, and also read a hidden key.
+        let is_added = |at: usize, name: &str| is_hidden_name(name) || at == 0 && name == ROW_NUMBER_COLUMN;
+        let fields = columns.iter().enumerate().filter(|(at, it)| !is_added(*at, &it.name)).map(|(_, it)| it.clone());
+        let record = self.outputs_of(level, fields.collect()).and_then(|fields| self.record(fields))?;
         let Some(mark) = mark else { return Ok(record) };
         let ty = record.ty.clone();
         Ok(Expr::new(

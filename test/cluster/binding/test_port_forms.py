@@ -146,3 +146,14 @@ def test_functions_of_an_extension_need_it(sessions, extension, items):
         connection.execute(f'DROP EXTENSION "{extension}"')
     with pytest.raises(psycopg.errors.UndefinedFunction, match="not installed"):
         sessions[0].execute(text)
+
+
+def test_a_whole_row_in_a_write_has_only_the_columns_of_its_table(sessions):
+    for key in ["PRIMARY KEY", ""]:
+        found = []
+        for connection in sessions:
+            connection.execute(f"CREATE TABLE shelf (id INT {key}, a INT)")
+            connection.execute("INSERT INTO shelf VALUES (1, 20)")
+            found.append(result(connection, "UPDATE shelf s SET a = length(s::text) RETURNING to_jsonb(s), s::text"))
+            connection.execute("DROP TABLE shelf")
+        assert found[0] == found[1]

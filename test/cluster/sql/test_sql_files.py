@@ -65,14 +65,33 @@ def pattern_of_effects(records):
     return re.compile(rf"\b({'|'.join(words)})\b", re.IGNORECASE)
 
 
+def single_mode(record):
+    """Only a simple query can have several statements."""
+    return PORT_MODES[0 if has_several_statements(record) else record.line % len(PORT_MODES)]
+
+
+def has_several_statements(record):
+    return re.search(r";\s*\S", record.sql)
+
+
+def records_for_port(path):
+    records = slt.parse(path)
+    if path.stem == "batches":
+        # The port applies the schema changes of one text in turn, so an error does not undo the earlier ones.
+        records = [record for record in records if not (record.kind == "error" and ";" in record.sql)]
+    return [record for record in records if not ONLY_IPROTO.search(record.sql)]
+
+
+def prepare_session(connection, path):
+    # This file expects that a schema change in a routine commits, as it does over IPROTO.
+    if path.stem == "nested_execution":
+        connection.execute(pg.COMMIT_BEFORE_DDL)
+
+
 def run_through_port(connections, effects, record, instance):
     """Like `run_over_iproto`. A query without `effects` runs in all modes, and any other statement in one of them."""
-    if re.search(r";\s*\S", record.sql):
-        modes = PORT_MODES[:1]
-    elif record.kind == "query" and not effects.search(record.sql):
-        modes = PORT_MODES
-    else:
-        modes = [PORT_MODES[record.line % len(PORT_MODES)]]
+    is_repeatable = record.kind == "query" and not effects.search(record.sql) and not has_several_statements(record)
+    modes = PORT_MODES if is_repeatable else [single_mode(record)]
     # psycopg would reuse the prepared statement of an earlier record, whose table may have had other columns.
     record = dataclasses.replace(record, sql=f"/* {record.line} */ {record.sql}")
     for mode in modes:
@@ -121,9 +140,7 @@ def run(cluster, way, path):
     connections = {instance.name: pg.connect(instance) for instance in cluster}
     for connection in connections.values():
         pg_text.register(connection.adapters)
-        # This file expects that a schema change in a routine commits, as it does over IPROTO.
-        if path.stem == "nested_execution":
-            connection.execute(pg.COMMIT_BEFORE_DDL)
+        prepare_session(connection, path)
     yield functools.partial(run_through_port, connections, pattern_of_effects(slt.parse(path)))
     for connection in connections.values():
         connection.close()
@@ -145,12 +162,7 @@ def dropped_objects(cluster, path):
 @pytest.mark.parametrize("path", FILES, ids=lambda p: p.stem)
 @pytest.mark.usefixtures("dropped_objects")
 def test_file(cluster, way, run, path):
-    records = slt.parse(path)
-    if way == "port":
-        if path.stem == "batches":
-            # The port applies the schema changes of one text in turn, so an error does not undo the earlier ones.
-            records = [record for record in records if not (record.kind == "error" and ";" in record.sql)]
-        records = [record for record in records if not ONLY_IPROTO.search(record.sql)]
+    records = records_for_port(path) if way == "port" else slt.parse(path)
     assert records, "the file holds no record"
     has_global_tables = any("global" in record.sql.lower() for record in records)
     wrong = []

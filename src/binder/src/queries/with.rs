@@ -15,6 +15,9 @@ use sql_syntax::search_and_cycle::traversals;
 use sqlparser::ast::{self, SetExpr};
 use std::ops::Range;
 
+/// How often a lenient binder binds the second term again with wider types. Each time may widen the next column.
+const WIDENINGS_MAX: usize = 8;
+
 /// A WITH query as FROM sees it.
 pub struct WithName {
     name: String,
@@ -143,14 +146,27 @@ impl<'a> Binder<'a> {
         let (is_all, tail) = (super::is_all(*set_quantifier)?, Tail::of_recursive(query)?);
         self.with_clause(query.with.as_ref(), |binder| {
             let first = binder.body(left, Tail::default())?;
-            let own = named_fields(&first, &cte.alias)?;
+            let mut own = named_fields(&first, &cte.alias)?;
             let clauses = binder.traversal_clauses(written, &own)?;
             let added = binder.traversal_fields(&clauses, &own)?;
             let entry = &mut binder.with_names[slot];
             (entry.added_count, entry.fields) = (added.len(), [&own[..], &added].concat());
             entry.state = State::Recursing { is_read: false };
             let mut terms = [first, binder.body(right, Tail::default())?];
-            let fields = binder.unify_outputs(&mut terms, "UNION", !is_all)?;
+            let mut fields = binder.unify_outputs(&mut terms, "UNION", !is_all)?;
+            let is_read = matches!(binder.with_names[slot].state, State::Recursing { is_read: true });
+            let widenings =
+                if is_read && binder.catalog.is_lenient() && clauses.is_empty() { WIDENINGS_MAX } else { 0 };
+            for _ in 0..widenings {
+                if check_same_types(&own, &fields).is_ok() {
+                    break;
+                }
+                own.iter_mut().zip(&fields).for_each(|(own, overall)| own.ty = overall.ty.clone());
+                let entry = &mut binder.with_names[slot];
+                (entry.fields, entry.state) = (own.clone(), State::Recursing { is_read: false });
+                terms[1] = binder.body(right, Tail::default())?;
+                fields = binder.unify_outputs(&mut terms, "UNION", !is_all)?;
+            }
             let WithName { state, position, .. } = &mut binder.with_names[slot];
             if matches!(std::mem::replace(state, State::Started), State::Recursing { is_read: false }) {
                 if !clauses.is_empty() {

@@ -49,6 +49,30 @@ pub(super) fn write_binary(decimal: Decimal, out: &mut Vec<u8>) {
     header.iter().chain(digits.iter().rev()).for_each(|number| out.extend(number.to_be_bytes()));
 }
 
+/// The numbers of the binary format, for the text that a result has in place of a number that no decimal holds. None for
+/// any other text.
+pub(super) fn wide_header_and_digits(text: &str) -> Option<Vec<u16>> {
+    if let Some(special) = ["NaN", "Infinity", "-Infinity"].iter().position(|name| *name == text) {
+        return Some(vec![0, 0, SPECIAL_SIGNS[special], 0]);
+    }
+    let (sign, magnitude) = text.strip_prefix('-').map_or((POSITIVE, text), |rest| (NEGATIVE, rest));
+    let (whole, fraction) = magnitude.split_once('.').unwrap_or((magnitude, ""));
+    let written = || whole.bytes().chain(fraction.bytes());
+    if whole.is_empty() || !written().all(|byte| byte.is_ascii_digit()) || text.parse::<Decimal>().is_ok() {
+        return None;
+    }
+    let width = BASE_DIGITS as usize;
+    let padding = |part: &str| std::iter::repeat_n(b'0', part.len().next_multiple_of(width) - part.len());
+    let padded: Vec<u8> = padding(whole).chain(written()).chain(padding(fraction)).collect();
+    let digit = |group: &[u8]| group.iter().fold(0, |sum: u16, byte| sum * 10 + u16::from(byte - b'0'));
+    let all: Vec<u16> = padded.chunks(width).map(digit).collect();
+    let first = all.iter().position(|digit| *digit != 0).unwrap_or(0);
+    let digits = &all[first..all.iter().rposition(|digit| *digit != 0).map_or(0, |last| last + 1)];
+    let weight = if digits.is_empty() { 0 } else { whole.len().div_ceil(width) as i64 - 1 - first as i64 };
+    let (count, scale) = (u16::try_from(digits.len()).ok()?, u16::try_from(fraction.len()).ok()?);
+    Some([&[count, i16::try_from(weight).ok()? as u16, sign, scale][..], digits].concat())
+}
+
 #[cold]
 fn not_representable(text: &str) -> Error {
     out_of_range(text, Type::NUMERIC).with_hint(format!("a numeric is finite, and has at most {DIGITS_MAX} digits"))

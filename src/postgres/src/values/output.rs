@@ -278,6 +278,11 @@ impl Writer<'_> {
                 }
             }
             Type::INTERVAL => self.interval(bytes),
+            Type::NUMERIC => match numeric::wide_header_and_digits(input::checked_utf8(bytes)?) {
+                Some(_) if is_text => self.put(bytes),
+                Some(numbers) => self.put(&numbers.into_iter().flat_map(u16::to_be_bytes).collect::<Vec<u8>>()),
+                None => self.parsed(bytes),
+            },
             Type::JSONB => {
                 // A value that is only described as `jsonb`, such as an element of an array, may have another text.
                 let normal = input::checked_utf8(bytes).ok().and_then(|text| model::jsonb::normalize(text).ok());

@@ -35,6 +35,21 @@ fn in_zone(name: &str) -> Style {
 }
 
 #[test]
+fn a_numeric_that_no_decimal_holds_is_sent_from_its_text() {
+    let (large, small) = (format!("-12{}.50", "0".repeat(40)), format!("0.{}7", "0".repeat(42)));
+    for (text, numbers) in [
+        (&large[..], &[12, 10, 0x4000, 2, 12, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5000][..]),
+        (&small, &[1, -11_i16 as u16, 0, 43, 70]),
+        ("NaN", &[0, 0, 0xc000, 0]),
+        ("-Infinity", &[0, 0, 0xf000, 0]),
+    ] {
+        let sent = |format| written(&Value::Text(text.into()), Type::NUMERIC, format, &Style::default()).unwrap();
+        assert_eq!(sent(Format::Text), text.as_bytes());
+        assert_eq!(sent(Format::Binary), numbers.iter().flat_map(|it| it.to_be_bytes()).collect::<Vec<_>>(), "{text}");
+    }
+}
+
+#[test]
 fn texts_are_read_and_printed_as_in_postgresql() {
     for (ty, text, printed) in [
         (Type::BOOL, " YES ", "t"),

@@ -29,13 +29,22 @@ pub fn describe(catalog: &SchemaCatalog<'_>, query: &Query, parameters: &mut [Ba
     }
     let fields = described.columns.into_iter().map(|column| {
         let ty = &column.field.ty;
-        let field = Field { modifier: modifier(ty), ..Field::new(column.field.name, ty.base()) };
+        let field = Field { modifier: modifier(ty), ..Field::new(column.field.name, sent_type(ty)) };
         match column.origin {
             Some((table, name)) => with_source(field, &table, &name, catalog.schema),
             None => field,
         }
     });
     Ok(fields.collect())
+}
+
+/// The port has no binary format for records, and a table's row has no OID that clients could look up.
+fn sent_type(ty: &Type) -> Base {
+    match ty.base() {
+        Base::RECORD => Base::TEXT,
+        Base::RECORD_ARRAY => Base::TEXT_ARRAY,
+        other => other,
+    }
 }
 
 /// A parameter of a type that does not exist here is read as a literal.

@@ -193,7 +193,10 @@ impl Planner<'_> {
             (Operation::Subquery(position), _) => self.subquery(*position, expr, input, Use::Value),
             (Operation::With, [subject, body])
                 if subject.operands.is_empty()
-                    && !matches!(subject.operation, Operation::Call(_) | Operation::Routine(_) | Operation::Subquery(_)) =>
+                    && !matches!(
+                        subject.operation,
+                        Operation::Call(_) | Operation::Routine(_) | Operation::Subquery(_)
+                    ) =>
             {
                 self.lower(&with_subject(body, subject), input)
             }

@@ -136,8 +136,11 @@ impl Planner<'_> {
         for Computed { value: part, .. } in &parts.list {
             let aggregate =
                 || self.names.get_aggregate_meta(window_variant_name(part.name).unwrap_or(part.name)).map(Into::into);
-            let function: Option<df::WindowFunctionDefinition> =
-                self.names.get_window_meta(part.name.trim_end_matches(IGNORING_NULLS)).map(Into::into).or_else(aggregate);
+            let function: Option<df::WindowFunctionDefinition> = self
+                .names
+                .get_window_meta(part.name.trim_end_matches(IGNORING_NULLS))
+                .map(Into::into)
+                .or_else(aggregate);
             let mut call = WindowFunction::new(expected(function, part.name)?, part.arguments.clone());
             (call.params.partition_by, call.params.order_by, call.params.window_frame) =
                 (partition_by.clone(), order_by.clone(), frame.clone());

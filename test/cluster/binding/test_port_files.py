@@ -1,11 +1,11 @@
-"""Runs test/sql/*.slt through a PostgreSQL port that plans with the binder. Each record runs in one of psycopg's modes."""
+"""Runs test/sql/*.slt through a port that plans with the binder. Each record runs in one of psycopg's modes."""
 
 import dataclasses
 
 import pytest
 
 from binding.servers import binder_environment
-from harness import pg, pg_text, slt
+from harness import pg, pg_text
 from sql import test_sql_files as files
 
 # The starts of the records that expect an error, and that the binder runs.

@@ -106,6 +106,9 @@ class Queries(Tally):
             if not is_query(record.sql):
                 if not self.run(record.sql):
                     break
+            elif "information_schema" in record.sql:
+                # Without a session of the port, that name means the views for IPROTO, which have other types.
+                continue
             elif self.ask(record.sql, record.sort == "nosort", record).is_error:
                 # It may call a function that writes.
                 self.cluster.request(["run", record.sql])

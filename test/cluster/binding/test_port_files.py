@@ -17,6 +17,7 @@ ACCEPTED = (
     "SELECT avg(DISTINCT d) FROM span",
     "SELECT sum(DISTINCT d * 2) FROM span",
     "SELECT jsonb_path_exists_tz('1', '$')",
+    "WITH RECURSIVE r (k, parent) AS (SELECT 1, NULL UNION ALL",
     "SELECT (SELECT max(token()) FROM item",
     "SELECT next_number() FROM item",
     "CREATE FUNCTION numbered() RETURNS TABLE",

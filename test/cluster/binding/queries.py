@@ -106,7 +106,7 @@ class Queries(Tally):
             if not is_query(record.sql):
                 if not self.run(record.sql):
                     break
-            elif "information_schema" in record.sql:
+            elif re.search(r"\binformation_schema\.[a-z]", record.sql):
                 # Without a session of the port, that name means the views for IPROTO, which have other types.
                 continue
             elif self.ask(record.sql, record.sort == "nosort", record).is_error:

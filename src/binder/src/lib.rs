@@ -30,6 +30,7 @@ mod scope;
 pub mod writes;
 
 pub use domains::Domain;
+pub use errors::AMBIGUOUS_PARAMETER;
 pub use inlining::RoutineBody;
 pub use overloads::{ResultShape, RoutineDescription, RoutineParameter};
 pub use queries::ViewDescription;
@@ -41,6 +42,7 @@ use scalar::table::CastContext;
 use scalar::{ColumnId, Expr, Field, Type};
 use scope::{Clause, FromItem, Level, Reference};
 use sqlparser::ast;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The maximum nesting of expressions and queries.
@@ -70,6 +72,9 @@ pub trait Catalog {
     /// The stored name of the domain with which a column was declared.
     fn column_domain(&self, _table: &TableDescription, _column: &str) -> Option<String> {
         None
+    }
+    fn is_generated(&self, _table: &str, _column: &str) -> bool {
+        false
     }
     /// The users' functions that a call with this name can mean. None means a built-in function.
     fn routines(&self, _name: &ast::ObjectName) -> Result<Vec<RoutineDescription>> {
@@ -134,6 +139,8 @@ pub struct Binder<'a> {
     outer_levels: Vec<Level<'a>>,
     /// Each use of a column so far. The part that a subquery has added shows what it depends on.
     references: Vec<Reference>,
+    /// The columns of USING that are casts of another column, with that one and the cast.
+    merged_casts: BTreeMap<ColumnId, (ColumnId, Expr)>,
     depth: usize,
     nodes: usize,
 }
@@ -159,6 +166,7 @@ impl<'a> Binder<'a> {
             level: Level::default(),
             outer_levels: Vec::new(),
             references: Vec::new(),
+            merged_casts: BTreeMap::new(),
             depth: 0,
             nodes: 0,
         }

@@ -184,6 +184,11 @@ impl<'a> Binder<'a> {
 
     /// Notes the use of a column, and returns it as an expression.
     pub(crate) fn refer_to(&mut self, level: usize, id: ColumnId) -> Expr {
+        // A query may group by the column that is cast.
+        if let Some((source, cast)) = self.merged_casts.get(&id).cloned() {
+            self.refer_to(level, source);
+            return cast;
+        }
         self.references.push(Reference { level, id });
         self.columns[id.0].is_used = true;
         self.column(id)

@@ -11,6 +11,9 @@
 //!
 //! Parsers and planners take an error for a reason to try something else, and may cache the outcome. Unwinding cannot
 //! be mistaken for that. On a thread without a budget, such as the tx thread, all checks pass.
+//!
+//! `with_work_limit` counts work instead of time. It suits the expressions of tables, which must have the same outcome
+//! on all instances.
 
 pub mod stop;
 #[cfg(test)]
@@ -30,6 +33,8 @@ pub const POLL_BYTES_MIN: usize = 128 << 20;
 const CHECKPOINTS_PER_CLOCK_READ: u8 = 16;
 /// The steps between two checks of a `Meter`. A step takes a few nanoseconds.
 const STEPS_PER_CHECK: usize = 1 << 16;
+/// The work of a step, or of building a byte. Reading a byte has the work 1.
+const WORK_PER_STEP: usize = 4;
 
 /// The reason why work must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +42,8 @@ pub enum Exceeded {
     Cancelled,
     Timeout,
     Memory,
+    /// See `with_work_limit`.
+    Work,
 }
 
 /// The limits of a statement, or of its part on one instance.
@@ -65,6 +72,7 @@ thread_local! {
     static CURRENT: RefCell<Option<Current>> = const { RefCell::new(None) };
     /// The bytes that this thread has allocated, less those that it has freed.
     static ALLOCATED_BYTES: Cell<isize> = const { Cell::new(0) };
+    static WORK_LEFT: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
 /// Counts memory that this thread has allocated or, if negative, freed. Called by the allocator.
@@ -153,6 +161,7 @@ pub fn check() -> Result<(), Exceeded> {
 
 /// Like `check`, before this many bytes are allocated.
 pub fn check_room(bytes: usize) -> Result<(), Exceeded> {
+    charge(bytes.saturating_mul(WORK_PER_STEP))?;
     CURRENT.with_borrow_mut(|current| {
         let Some(current) = current else { return Ok(()) };
         // A planner that computes a constant may ignore the error, so its next checkpoint must read the clock.
@@ -164,6 +173,30 @@ pub fn check_room(bytes: usize) -> Result<(), Exceeded> {
 pub fn check_room_for_copy(bytes_max: usize) -> Result<(), Exceeded> {
     let kept = CURRENT.with_borrow(|it| it.as_ref().map_or(0, |it| ALLOCATED_BYTES.get().wrapping_sub(it.floor_bytes)));
     check_room(bytes_max.min(usize::try_from(kept).unwrap_or(0)))
+}
+
+/// Runs a step whose checks fail once it has done this much work. The step must not yield to another fiber.
+pub fn with_work_limit<T>(work_max: usize, step: impl FnOnce() -> T) -> T {
+    struct OuterLimit(Option<usize>);
+    impl Drop for OuterLimit {
+        fn drop(&mut self) {
+            WORK_LEFT.set(self.0);
+        }
+    }
+    let _outer = OuterLimit(WORK_LEFT.replace(Some(work_max)));
+    step()
+}
+
+/// Counts work toward the limit of `with_work_limit`, if there is one.
+pub fn charge(work: usize) -> Result<(), Exceeded> {
+    let Some(left) = WORK_LEFT.get() else { return Ok(()) };
+    WORK_LEFT.set(Some(left.checked_sub(work).ok_or(Exceeded::Work)?));
+    Ok(())
+}
+
+/// Like `check`, after this many steps.
+pub fn check_after(steps: usize) -> Result<(), Exceeded> {
+    charge(steps.saturating_mul(WORK_PER_STEP)).and_then(|()| check())
 }
 
 /// Unwinds to `Budget::run` if the current budget is exceeded. This is no panic, and is not logged.
@@ -200,7 +233,6 @@ impl Meter {
         if self.steps < STEPS_PER_CHECK {
             return Ok(());
         }
-        self.steps = 0;
-        check()
+        check_after(std::mem::take(&mut self.steps))
     }
 }

@@ -41,3 +41,13 @@ fn memory_counts_from_the_start_of_the_step_until_it_is_freed() {
         assert_eq!(check_room(1 << 29), Ok(()));
     });
 }
+
+#[test]
+fn a_work_limit_counts_steps_and_bytes_until_its_step_ends() {
+    with_work_limit(4 << 20, || {
+        assert_eq!(Meter::default().add(1 << 19), Ok(()));
+        assert_eq!(check_room(1 << 19), Ok(()));
+        assert_eq!(charge(1), Err(Exceeded::Work));
+    });
+    assert_eq!(charge(usize::MAX), Ok(()));
+}

@@ -59,6 +59,8 @@ pub const FORMAT_19: Format = Format(19);
 pub const FORMAT_20: Format = Format(20);
 /// The first format with indexes on JSONB, intervals and arrays.
 pub const FORMAT_WITH_SORT_KEYS: Format = Format(21);
+/// The first format in which the binder plans the statements and the definitions of the PostgreSQL port.
+pub const FORMAT_WITH_BINDER: Format = Format(22);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -320,6 +322,7 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.needs_format_22() => FORMAT_WITH_BINDER,
             Op::SchemaPrepare { change, .. } if change.needs_format_21() => FORMAT_WITH_SORT_KEYS,
             Op::SchemaPrepare { change, .. } if change.needs_format_20() => FORMAT_20,
             Op::SchemaPrepare { change, .. } if change.needs_format_18() => FORMAT_WITH_DRAFTS,

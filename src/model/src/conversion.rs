@@ -60,6 +60,10 @@ pub fn convert(value: Value, from: Option<ColumnType>, to: ColumnType) -> Result
         Value::Text(bits) if from.is_some_and(T::is_bit_string) && !to.is_bit_string() && !text::is_text(to) => {
             Value::Integer(crate::bits::to_integer(&bits, to)?)
         }
+        // A number that no decimal holds.
+        Value::Text(digits) if matches!(from, Some(T::Decimal { .. })) && to.is_integer() => {
+            text::read(&digits, T::Decimal { precision: 38, scale: 0 })?
+        }
         Value::Array(items) if text::is_text(to) => Value::Text(array::to_text(&items, from == Some(T::Real.array()))),
         Value::Array(items) if to.element().is_some() => {
             return array::convert(items, to, &|item, to| convert(item, from.map(T::scalar), to));

@@ -243,6 +243,8 @@ impl From<budget::Exceeded> for Error {
                 Self::new(Code::LimitExceeded, "the query exceeds its memory limit in one step")
                     .with_hint("simplify it, select shorter values, or raise the setting sql_memory_max_mb")
             }
+            budget::Exceeded::Work => Self::new(Code::LimitExceeded, "an expression does too much work for one row")
+                .with_hint("use shorter values, or a simpler expression"),
         }
     }
 }

@@ -26,6 +26,8 @@ impl SqlRules {
     pub const FORMAT_10: Self = Self { format: Format(10), is_postgres: false };
     pub const FORMAT_11: Self = Self { format: Format(11), is_postgres: false };
     pub const FORMAT_17: Self = Self { format: Format(17), is_postgres: false };
+    /// Those of the binder, which so far serves only the PostgreSQL port.
+    pub const FORMAT_22: Self = Self { format: Format(22), is_postgres: true };
 
     pub fn has_jsonb(self) -> bool {
         self.format >= Self::FORMAT_11.format
@@ -34,13 +36,17 @@ impl SqlRules {
     pub fn has_format_17(self) -> bool {
         self.format >= Self::FORMAT_17.format
     }
+
+    pub fn uses_binder(self) -> bool {
+        self.format >= Self::FORMAT_22.format
+    }
 }
 
 impl CompiledExpression {
-    fn records_rules(&self) -> bool {
+    fn has_rules(&self, is_wanted: fn(SqlRules) -> bool) -> bool {
         self.steps.iter().any(|step| match step {
-            Step::Sql(sql) => sql.rules().is_some(),
-            Step::Seeded(seeded) => seeded.program.records_rules(),
+            Step::Sql(sql) => sql.rules().is_some_and(is_wanted),
+            Step::Seeded(seeded) => seeded.program.has_rules(is_wanted),
             _ => false,
         })
     }
@@ -49,16 +55,24 @@ impl CompiledExpression {
 impl SchemaChange {
     /// Whether a definition in this change has `SqlRules`, which builds before format 17 would ignore.
     pub fn records_rules(&self) -> bool {
-        let records = CompiledExpression::records_rules;
+        self.has_rules(|_| true, |it| it.has_rules(|_| true))
+    }
+
+    /// Whether a definition in this change has the binder's rules, which builds before format 22 take for those of 17.
+    pub fn needs_format_22(&self) -> bool {
+        self.has_rules(SqlRules::uses_binder, |it| it.has_rules(SqlRules::uses_binder))
+    }
+
+    fn has_rules(&self, is_wanted: fn(SqlRules) -> bool, records: fn(&CompiledExpression) -> bool) -> bool {
         self.parts().iter().any(|part| match part {
             _ if part.has_expression(records) => true,
             Self::CreateTable { table } => table.row_expressions().any(records),
             Self::CreateIndex { index, .. } => index.expressions().any(records),
-            Self::CreateView { view, .. } => view.rules.is_some(),
-            Self::CreateRoutine { routine, .. } => routine.rules.is_some(),
+            Self::CreateView { view, .. } => view.rules.is_some_and(is_wanted),
+            Self::CreateRoutine { routine, .. } => routine.rules.is_some_and(is_wanted),
             Self::AlterTable { alteration: Alteration::AddFilledColumn { values, .. }, .. } => records(values),
             Self::AlterTable { alteration: Alteration::Trigger(TriggerChange::Create { trigger, .. }), .. } => {
-                trigger.rules.is_some()
+                trigger.rules.is_some_and(is_wanted)
             }
             Self::Type(
                 TypeChange::Create(UserType::Domain(domain))

@@ -87,9 +87,20 @@ pub fn invalid_input(text: &str, ty: ColumnType) -> Error {
     Error::precise(Code::WrongType, state, format!("\"{shown}\" is not a value of type {ty}"))
 }
 
-/// Reads a decimal with all its digits, to be rounded by the caller.
+/// Reads a decimal with all the digits that matter, to be rounded by the caller.
 pub(crate) fn decimal(text: &str, ty: ColumnType) -> Result<Decimal> {
-    text.trim().parse().map_err(|_| invalid_input(text, ty))
+    let trimmed = text.trim();
+    trimmed.parse().or_else(|_| {
+        let (whole, fraction) = trimmed.split_once('.').unwrap_or((trimmed, ""));
+        let digits = whole.strip_prefix('-').unwrap_or(whole);
+        let is_plain = !digits.is_empty() && digits.bytes().chain(fraction.bytes()).all(|it| it.is_ascii_digit());
+        let (ColumnType::Decimal { scale, .. }, true) = (ty, is_plain) else { return Err(invalid_input(text, ty)) };
+        // No decimal holds all its digits. One more than the type has decides the rounding.
+        let shortened = format!("{whole}.{}", &fraction[..fraction.len().min(usize::from(scale) + 1)]);
+        let too_large =
+            || Error::new(Code::ValueOutOfRange, format!("a number of {} digits does not fit {ty}", digits.len()));
+        shortened.trim_end_matches('.').parse().map_err(|_| too_large())
+    })
 }
 
 fn integer(text: &str, ty: ColumnType) -> Result<Value> {

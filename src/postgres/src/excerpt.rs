@@ -30,7 +30,7 @@ fn with_position_of(error: Error, text: &str, at: LineColumn) -> Error {
 }
 
 /// Sets the character position of an error about a name, from its line and column. These may be in the body of a view
-/// or a routine, so the position is set only if `text` has a name there that the message quotes.
+/// or a routine, so the position is set only if `text` has a name there that the message has too.
 pub fn with_position_of_name(error: Error, text: &str) -> Error {
     let Some(at) = error.location().filter(|_| error.position().is_none() && !message_has_location(&error)) else {
         return error;
@@ -38,7 +38,8 @@ pub fn with_position_of_name(error: Error, text: &str) -> Error {
     let rest = rest_of_line(text, at).into_iter().flatten().filter(|it| *it != '"');
     let name: String = rest.take_while(|it| it.is_alphanumeric() || matches!(it, '_' | '.')).collect();
     let (name, message) = (name.to_lowercase(), error.message.to_lowercase());
-    let is_named = name.split('.').any(|part| !part.is_empty() && message.contains(&format!("\"{part}")));
+    let is_named = name.split('.').any(|part| !part.is_empty() && message.contains(&format!("\"{part}")))
+        || name.contains('.') && message.contains(&format!(" {name} "));
     if is_named { with_position_of(error, text, at) } else { error }
 }
 

@@ -24,16 +24,22 @@ pub struct Inputs<'a> {
     host: Option<&'a dyn Host>,
     style: &'a Style,
     subject: &'a Value,
+    is_metered: bool,
 }
 
 impl<'a> Inputs<'a> {
     pub fn new(columns: &'a [Value], parameters: &'a [Value], style: &'a Style) -> Self {
-        Self { columns, parameters, host: None, style, subject: &Value::Null }
+        Self { columns, parameters, host: None, style, subject: &Value::Null, is_metered: false }
     }
 
     #[inline]
     pub fn of_host(host: &'a dyn Host, style: &'a Style) -> Self {
-        Self { columns: &[], parameters: &[], host: Some(host), style, subject: &Value::Null }
+        Self { columns: &[], parameters: &[], host: Some(host), style, subject: &Value::Null, is_metered: false }
+    }
+
+    /// Charges the arguments of each call to `budget::with_work_limit`.
+    pub fn metered(self) -> Self {
+        Self { is_metered: true, ..self }
     }
 
     /// Errors: those of the functions; `Unsupported` for a subquery, and for a call that needs a missing `Host`.
@@ -117,6 +123,9 @@ impl<'a> Inputs<'a> {
 
     #[inline]
     fn call(&self, entry: &Entry, node: &Expr, values: &[Cow<'_, Value>]) -> Result<Value> {
+        if self.is_metered {
+            model::budget::charge(CALL_WORK + values.iter().map(|value| size_bytes(value)).sum::<usize>())?;
+        }
         match entry.body {
             _ if entry.is_strict && values.iter().any(|value| value.is_null()) => Ok(Value::Null),
             Some(body) => body(&Call { values, node, style: self.style }),
@@ -131,11 +140,22 @@ impl<'a> Inputs<'a> {
         let node = Expr::predicate(Operation::Call(operator), [operand(&left.ty), operand(element)]);
         let mut meter = model::budget::Meter::default();
         let test = |item| {
-            meter.add(STEPS_PER_CALL)?;
+            meter.add(if self.is_metered { 1 } else { STEPS_PER_CALL })?;
             from_value(&self.call(operator, &node, &[Cow::Borrowed(&*value), Cow::Borrowed(item)])?)
         };
         connect(array::elements(items, &right.ty).map(test), decisive)
     }
+}
+
+/// The memory of a value with all its parts.
+pub fn size_bytes(value: &Value) -> usize {
+    let contents = match value {
+        Value::Text(text) => text.len(),
+        Value::Bytes(bytes) => bytes.len(),
+        Value::Array(items) => items.iter().map(size_bytes).sum(),
+        _ => 0,
+    };
+    size_of::<Value>() + contents
 }
 
 #[cold]
@@ -153,6 +173,8 @@ fn missing_parameter(position: usize) -> Error {
 
 /// An operator may compare long values, so the budget is checked after few calls.
 const STEPS_PER_CALL: usize = 256;
+/// The work of a call, beside that of reading its arguments.
+const CALL_WORK: usize = 32;
 
 /// AND or OR in three-valued logic. It stops at the first operand that is `decisive`.
 fn connect(operands: impl Iterator<Item = Result<Option<bool>>>, decisive: bool) -> Result<Value> {

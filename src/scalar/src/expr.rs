@@ -1,7 +1,7 @@
 //! The typed tree of a scalar expression. Columns are numbers, each call is one overload, and each cast is a call.
 
 use crate::table::{CastContext, Kind, Volatility};
-use crate::{Entry, Type, text_format};
+use crate::{Base, Entry, Modifier, Type, text_format};
 use model::Value;
 use std::fmt;
 
@@ -113,6 +113,36 @@ impl Expr {
     pub fn nodes(&self) -> impl Iterator<Item = &Self> {
         let mut pending = vec![self];
         std::iter::from_fn(move || pending.pop().inspect(|node| pending.extend(node.operands.iter().rev())))
+    }
+
+    /// The most digits after the point that a value of this number needs; None if the tree sets no limit.
+    /// `of_plain_column` is the limit for a column without a precision.
+    pub fn scale_max(&self, of_plain_column: u32) -> Option<u32> {
+        let scales = || self.operands.iter().filter(|it| it.ty != Type::BOOL).map(|it| it.scale_max(of_plain_column));
+        let largest = || scales().try_fold(0, |largest, scale| Some(largest.max(scale?)));
+        match (&self.operation, self.ty.base(), self.ty.modifier()) {
+            (_, Base::INT2 | Base::INT4 | Base::INT8, _) => Some(0),
+            (_, Base::NUMERIC, Modifier::Decimal { scale, .. }) => Some(scale.max(0).unsigned_abs().into()),
+            (Operation::Constant(Constant(Value::Decimal(number))), ..) => Some(number.scale.into()),
+            (Operation::Constant(Constant(Value::Null)), ..) => Some(0),
+            (Operation::Column(_), Base::NUMERIC, _) => Some(of_plain_column),
+            (Operation::Case | Operation::Coalesce, ..) => largest(),
+            (Operation::With, ..) => self.operands.last()?.scale_max(of_plain_column),
+            (Operation::Call(entry), Base::NUMERIC, _) => match (entry.signature.name.as_str(), &self.operands[..]) {
+                ("+" | "-" | "%" | "@" | "abs" | "mod" | "trim_scale" | "greatest" | "least" | "::numeric", _) => {
+                    largest()
+                }
+                ("*", _) => scales().sum(),
+                ("ceil" | "ceiling" | "floor" | "round" | "trunc" | "sign", [_]) | ("div", _) => Some(0),
+                ("round" | "trunc", [_, digits]) => match digits.as_constant()? {
+                    Value::Integer(digits) => u32::try_from(*digits.max(&0)).ok(),
+                    _ => None,
+                },
+                ("extract", [field, _]) if field.as_constant()? != &Value::Text("julian".into()) => Some(6),
+                _ => None,
+            },
+            _ => None,
+        }
     }
 
     /// The tree does not show what a subquery or a user's function calls, so those count as volatile.

@@ -27,12 +27,13 @@ impl Rules {
 
     /// The newest rules of the PostgreSQL port. With their `fallbacks`, they accept what any caller may write.
     pub fn newest() -> Self {
-        Self::new(Some(SqlRules { is_postgres: true, ..SqlRules::FORMAT_17 }))
+        Self::new(Some(SqlRules::FORMAT_22))
     }
 
     /// The rules of the caller's queries.
     pub fn of_query(schema: &dyn Schema) -> Self {
         let rules = match (schema.supports_format_17(), schema.supports_jsonb()) {
+            _ if schema.uses_binder() => SqlRules::FORMAT_22,
             (true, _) => SqlRules::FORMAT_17,
             (false, true) => SqlRules::FORMAT_11,
             (false, false) => SqlRules::FORMAT_10,
@@ -62,10 +63,21 @@ impl Rules {
         Self { dialect: Dialect { time_zone, ..self.dialect }, ..self }
     }
 
+    pub fn uses_binder(self) -> bool {
+        self.recorded.is_some_and(SqlRules::uses_binder)
+    }
+
+    /// The rules of the same session before the binder.
+    pub fn without_binder(self) -> Self {
+        let earlier = SqlRules { is_postgres: true, ..SqlRules::FORMAT_17 };
+        if self.uses_binder() { Self { recorded: Some(earlier), ..self } } else { self }
+    }
+
     /// The rules for a definition that these reject, in the order of preference. The dumps of earlier releases and the
     /// definitions of other protocols must load through the PostgreSQL port.
     pub fn fallbacks(self) -> impl Iterator<Item = Self> {
-        let native = self.recorded.filter(|rules| rules.is_postgres).map(|it| SqlRules { is_postgres: false, ..it });
-        native.map(|rules| Self::new(Some(rules))).into_iter().chain(self.recorded.map(|_| Self::old()))
+        let earlier = self.uses_binder().then(|| self.without_binder());
+        let native = self.recorded.filter(|rules| rules.is_postgres).map(|_| Self::new(Some(SqlRules::FORMAT_17)));
+        earlier.into_iter().chain(native).chain(self.recorded.map(|_| Self::old()))
     }
 }

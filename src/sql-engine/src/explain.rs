@@ -1,6 +1,7 @@
 //! Formats plans for EXPLAIN: the nodes that run on the router, and below each gather those that run on the storages.
 
 use crate::plan::workarounds::hide_properties::HidePropertiesExec;
+use crate::planner::Planner;
 use crate::run::frames::ProducerRun;
 use crate::run::gather::{FragmentRunStats, GatherExec};
 use crate::run::lookups::CollectKeysExec;
@@ -8,8 +9,11 @@ use crate::run::spill::SpillExec;
 use crate::run::split_batches::SplitBatchesExec;
 use crate::run::unions::BranchesInTurnExec;
 use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::physical_expr::expressions::Literal;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
+use datafusion::scalar::ScalarValue;
 use generics::Tree;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,6 +37,30 @@ pub fn analyzed_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
     });
     debug_assert!(visited.is_ok(), "the visitor does not fail");
     out
+}
+
+/// Replaces the calls of a planner's kernels in the lines of a plan with the expressions that they compute.
+pub fn with_printed_kernels(
+    mut lines: Vec<String>,
+    plan: &Arc<dyn ExecutionPlan>,
+    planner: Option<&dyn Planner>,
+) -> Vec<String> {
+    let printed = |expr: &Arc<dyn PhysicalExpr>| {
+        let [_, definition, inputs @ ..] = expr.downcast_ref::<ScalarFunctionExpr>()?.args() else { return None };
+        let ScalarValue::Binary(Some(definition)) = definition.downcast_ref::<Literal>()?.value() else { return None };
+        planner?.print_call(definition, &inputs.iter().map(ToString::to_string).collect::<Vec<_>>())
+    };
+    // An outer call comes first, and leaves the texts of its inputs as they are.
+    let mut replace = |expr: &Arc<dyn PhysicalExpr>| {
+        model::budget::checkpoint();
+        if let Some((old, new)) = printed(expr).map(|new| (expr.to_string(), new)) {
+            lines.iter_mut().for_each(|line| *line = line.replace(&old, &new));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    };
+    let visited = plan.apply(&mut |node| node.apply_expressions(&mut |expr| expr.apply(&mut replace)));
+    debug_assert!(visited.is_ok(), "the visitor does not fail");
+    lines
 }
 
 /// Whether analyzed lines may have values of rows: a sort with a limit prints the last key that it has kept.

@@ -19,6 +19,9 @@ pub trait Planner: Send + Sync {
     /// The functions that its plans call, beside the engine's.
     fn functions(&self) -> (Vec<Arc<ScalarUDF>>, Vec<Arc<AggregateUDF>>);
 
+    /// The text for EXPLAIN of a call whose second argument is these bytes, and whose later ones have these texts.
+    fn print_call(&self, definition: &[u8], inputs: &[String]) -> Option<String>;
+
     /// Returns the plan of a query, and the names of its columns. `names` has the tables and the engine's functions.
     ///
     /// Errors: name and type errors.
@@ -30,7 +33,7 @@ pub trait Planner: Send + Sync {
     ) -> Result<(LogicalPlan, Vec<String>)>;
 
     /// Returns the columns of a query as a client sees them. It gives a type to each parameter that is `Type::UNKNOWN`,
-    /// if a use in the query implies one.
+    /// if a use in the query implies one. One that is `Type::UNSPECIFIED` stays so, and each use reads it as a literal.
     ///
     /// Errors: name and type errors.
     fn describe(&self, schema: &dyn Schema, query: &Query, parameters: &mut [Type]) -> Result<Vec<Field>>;

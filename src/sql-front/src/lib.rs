@@ -47,6 +47,7 @@ pub mod names;
 pub mod open_cursors;
 pub mod params;
 pub mod parse;
+mod plain_numeric;
 pub mod point;
 pub mod prepared;
 mod program;
@@ -65,7 +66,9 @@ pub use cache::StatementCache;
 pub use exec::{Executor, Limits, RetryCause, StatementContext, may_be_stale_catalog};
 pub use parse::scan::{TextLimits, can_parse_on_small_stack};
 pub use parse::{Parsed, parse, parse_with};
+pub use plain_numeric::PADDED_SCALE;
 pub use point::PointPlan;
+pub use program::BoundExpression;
 pub use queries::{QueryEngine, QueryRequest, RowStream};
 pub use statement::Statement;
 

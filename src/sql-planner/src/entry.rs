@@ -17,6 +17,7 @@ use postgres::values::Style;
 use sql_cluster::Schema;
 use sql_cluster::result::ResultColumn;
 use sql_engine::planning::Planner;
+use sql_functions::limits::value_size::check_column_limit;
 use sql_syntax::parameter::Parameters;
 use sqlparser::ast::Query;
 use std::sync::Arc;
@@ -31,7 +32,10 @@ pub struct BinderPlanner {
 impl BinderPlanner {
     /// Plans all queries of PostgreSQL's clients.
     pub const FOR_THE_PORT: Self = Self {
-        style: |schema| schema.client_session().map(|client| client.variables().current().style()),
+        style: |schema| {
+            let client = schema.client_session().filter(|_| schema.uses_binder());
+            client.map(|client| client.variables().current().style())
+        },
         outputs: results::convert_to_column_types,
     };
 
@@ -55,6 +59,7 @@ impl BinderPlanner {
         }
         let binder = Binder::new(&catalog, &style, literal_types(parameters)).with_parameters_as_literals();
         let mut bound = binder.bind_query(query)?;
+        check_column_limit(bound.query.outputs.len())?;
         (self.outputs)(&mut bound);
         rewrite(&mut bound, &catalog);
         Ok((finish(Lowering::new(&bound, parameters, &style, schema))?, results::columns(&bound)))
@@ -108,6 +113,10 @@ impl Planner for BinderPlanner {
     ) -> Result<(light::Projection, Vec<ResultColumn>)> {
         // Its input row has no key columns.
         self.lower(schema, query, parameters, |_, _| (), |lowering| lowering.into_projection())
+    }
+
+    fn print_call(&self, definition: &[u8], inputs: &[String]) -> Option<String> {
+        crate::kernels::print_call(definition, inputs)
     }
 
     fn load_kernel(&self, definition: &[u8]) -> Option<Result<Arc<dyn light::expr::Kernel>>> {

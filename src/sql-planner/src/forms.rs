@@ -233,6 +233,27 @@ fn ticks(value: &Value) -> Option<i64> {
     }
 }
 
+/// Like `write`, without copying long strings.
+pub fn write_owned(values: Vec<Value>, ty: &Type, form: &DataType) -> Result<ArrayRef> {
+    const MOVED_BYTES_MIN: usize = 1 << 20;
+    let is_long = |value: &Value| matches!(value, Value::Text(text) if text.len() >= MOVED_BYTES_MIN);
+    if *form != DataType::Utf8View || !values.iter().any(is_long) {
+        return write(&values, ty, form);
+    }
+    let mut builder = StringViewBuilder::with_capacity(values.len());
+    for value in values {
+        match value {
+            Value::Text(text) if text.len() >= MOVED_BYTES_MIN => {
+                let length = u32::try_from(text.len()).map_err(|_| mismatch())?;
+                let block = builder.append_block(text.into_bytes().into());
+                builder.try_append_view(block, 0, length).map_err(|_| mismatch())?;
+            }
+            other => builder.append_option(from_value::<Option<&str>>(&other)?),
+        }
+    }
+    Ok(Arc::new(builder.finish()))
+}
+
 fn write_texts(values: &[Value]) -> Result<ArrayRef> {
     let mut builder = StringViewBuilder::with_capacity(values.len());
     for value in values {

@@ -1,21 +1,22 @@
 //! Describes partial and expression indexes to the binder, so that queries use them.
 //!
-//! The stored keys are still computed by the engine's own passes, whose results differ from the binder's for some calls:
-//! `lower('İ')` is one. A query must not lose rows by that, so an index serves it only if all its calls are listed here.
+//! A query must not lose rows by reading a stored key. So an index serves it only if the key is sure to have the value that
+//! the query would compute, whichever rules the index has.
 
 use crate::catalog::SchemaCatalog;
-use binder::key_columns::{KeyColumn, KeyedIndex};
+use binder::key_columns::{KeyColumn, KeyKind, KeyedIndex};
 use binder::relation::BoundQuery;
 use binder::{Binder, TableDescription};
 use model::index::KeyValue;
 use model::{Column, ColumnType, CompiledExpression, Index, Table};
+use postgres::datetime::DateOrder;
+use scalar::table::Volatility;
 use scalar::{Base, ColumnId, Expr, Field, Operation, Type};
+use sql_cluster::expression::computes_same;
+use sql_cluster::rules::Rules;
+use sql_front::PADDED_SCALE;
 use sql_syntax::dialect::PicodataDialect;
 use sqlparser::parser::Parser;
-
-/// The names of the entries with the same results in both, for the types of `is_plain`.
-const SAME_ENTRIES: &str = "= <> < <= > >= + - * -> ->> #> #>> || abs array btrim char_length length md5 \
-    ::int4 ::int8 ::numeric ::text ::varchar";
 
 pub fn use_key_columns(bound: &mut BoundQuery, catalog: &SchemaCatalog<'_>) {
     Binder::new(catalog, catalog.style, Vec::new()).use_key_columns(bound, &|description| {
@@ -25,36 +26,16 @@ pub fn use_key_columns(bound: &mut BoundQuery, catalog: &SchemaCatalog<'_>) {
     });
 }
 
-/// Whether a type's values have one form, and its literals do not depend on the session.
+/// Whether no function can tell equal values of a type apart.
 fn is_plain(ty: &Type) -> bool {
     match ty {
         Type::Base(base, _) => {
             matches!(*base, Base::BOOL | Base::INT2 | Base::INT4 | Base::INT8 | Base::TEXT | Base::VARCHAR | Base::UUID)
+                || matches!(*base, Base::BYTEA | Base::DATE | Base::TIME | Base::TIMESTAMP | Base::TIMESTAMPTZ)
         }
         Type::Enum(_) => true,
         Type::Array(element) => is_plain(element),
         Type::Record(_) => false,
-    }
-}
-
-fn has_same_values(node: &Expr) -> bool {
-    let reads = |is_allowed: &dyn Fn(&Type) -> bool| node.operands.iter().all(|operand| is_allowed(&operand.ty));
-    let is_number = |ty: &Type| ty.is_same(&Type::NUMERIC);
-    match node.operation {
-        Operation::Column(_) | Operation::And | Operation::Or | Operation::Not | Operation::IsNull => true,
-        Operation::Constant(_) => is_plain(&node.ty) || is_number(&node.ty),
-        Operation::Case | Operation::Coalesce => is_plain(&node.ty),
-        Operation::CastViaText => matches!(node.ty.base(), Base::INT4 | Base::INT8) && reads(&|ty| *ty == Type::TEXT),
-        Operation::Call(entry) | Operation::Any(entry) | Operation::All(entry) | Operation::IsDistinct(entry) => {
-            let name = entry.signature.name.as_str();
-            let is_alike = |ty: &Type| match name {
-                "->" | "->>" | "#>" | "#>>" => ty.base() == Base::JSONB || is_plain(ty),
-                "||" | "::text" | "::varchar" => matches!(ty.base(), Base::TEXT | Base::VARCHAR),
-                _ => is_plain(ty) || node.ty == Type::BOOL && is_number(ty),
-            };
-            SAME_ENTRIES.split_whitespace().any(|listed| listed == name) && reads(&is_alike)
-        }
-        _ => false,
     }
 }
 
@@ -96,25 +77,59 @@ impl Indexes<'_> {
         }
         // The text has old names if a column was renamed while the index was being created.
         let stored = program.columns().map(|at| self.column(at)).collect::<Option<Vec<_>>>()?;
-        let is_usable = !read.is_empty() && read.into_iter().eq(&stored) && tree.nodes().all(has_same_values);
+        let is_usable = !read.is_empty() && read.into_iter().eq(&stored) && self.has_stored_values(&tree, program);
         is_usable.then_some(tree)
+    }
+
+    fn has_stored_values(&self, tree: &Expr, program: &CompiledExpression) -> bool {
+        let schema = self.catalog.schema;
+        // Keys are computed with the default formats of dates and numbers.
+        let has_own_formats = schema.dialect().is_some_and(|it| {
+            it.rounds_floats || it.escapes_bytes || it.has_iso_intervals || it.date_order != Some(DateOrder::Mdy)
+        });
+        let has_own_text = |node: &Expr| {
+            let is_printed = node.operation == Operation::CastViaText || node.volatility() == Volatility::Stable;
+            is_printed && node.operands.iter().chain([node]).any(|it| has_formats(&it.ty))
+        };
+        let mut rules = Rules::of_query(schema);
+        rules.dialect.date_order = None;
+        tree.volatility() < Volatility::Volatile
+            && !(has_own_formats && tree.nodes().any(has_own_text))
+            && program.sql_step().is_none_or(|sql| computes_same(sql, rules))
     }
 }
 
+/// Whether a session can change the text of a type.
+fn has_formats(ty: &Type) -> bool {
+    scalar::text_format::uses_session(ty) || matches!(ty.base(), Base::FLOAT4 | Base::FLOAT8 | Base::BYTEA)
+}
+
 fn key_column(stored: &Column, value: Expr) -> Option<KeyColumn> {
-    let is_sort_key = stored.keyed_type().is_some();
-    let mut field = Field { name: stored.name.clone(), ty: Type::of_column(stored.ty, None) };
-    // The engine takes the 0 of `coalesce(n, 0)` for a BIGINT. Without a call, the value cannot leave its own type.
-    let is_chosen = value.nodes().all(|it| it.ty == Type::BOOL || !matches!(it.operation, Operation::Call(_)));
-    if is_chosen && field.ty == Type::INT8 && value.ty == Type::INT4 {
-        field.ty = Type::INT4;
-    }
+    let field = Field { name: stored.name.clone(), ty: Type::of_column(stored.ty, None) };
     let element = value.ty.element().unwrap_or(&value.ty).base();
-    let is_usable = match stored.keyed_type().map(ColumnType::scalar) {
-        Some(ColumnType::Jsonb) => element == Base::JSONB,
-        Some(ColumnType::Interval) => element == Base::INTERVAL,
-        Some(ty) => is_plain(&Type::of_column(ty, None)) && is_plain(&value.ty),
-        None => field.ty.is_same(&value.ty) && is_plain(&value.ty),
+    let is_integer = |ty: &Type| matches!(ty.base(), Base::INT2 | Base::INT4 | Base::INT8);
+    let kind = match (stored.keyed_type().map(ColumnType::scalar), stored.ty) {
+        (Some(ColumnType::Jsonb), _) if element == Base::JSONB => KeyKind::SortKey,
+        (Some(ColumnType::Interval), _) if element == Base::INTERVAL => KeyKind::SortKey,
+        (Some(ty), _) if is_plain(&Type::of_column(ty, None)) && is_plain(&value.ty) => KeyKind::SortKey,
+        (Some(_), _) => return None,
+        _ if field.ty.is_same(&value.ty) && is_plain(&value.ty) => KeyKind::Identical,
+        // The key of a VARCHAR is a TEXT.
+        (_, ColumnType::Text | ColumnType::Varchar { .. }) if matches!(element, Base::TEXT | Base::VARCHAR) => {
+            KeyKind::Equal
+        }
+        (_, ColumnType::Decimal { scale, .. }) if value.ty.base() == Base::NUMERIC => {
+            let is_exact = value.scale_max(PADDED_SCALE.into()).is_some_and(|needed| needed <= scale.into());
+            if is_exact { KeyKind::Equal } else { KeyKind::Rounded(scale) }
+        }
+        // Other rules may have given a whole number another type.
+        _ if is_integer(&field.ty) && (is_integer(&value.ty) || matches!(element, Base::NUMERIC | Base::FLOAT8)) => {
+            KeyKind::Equal
+        }
+        (_, ColumnType::Double | ColumnType::Real | ColumnType::Char { .. }) if field.ty.is_same(&value.ty) => {
+            KeyKind::Equal
+        }
+        _ => return None,
     };
-    is_usable.then_some(KeyColumn { field, value, is_sort_key })
+    Some(KeyColumn { field, value, kind })
 }

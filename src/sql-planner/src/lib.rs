@@ -2,7 +2,7 @@
 //! left to infer.
 //!
 //! Comparisons, logic and join keys become DataFusion's own operators, so that its optimizer and the choice of indexes
-//! see them. Everything else is a *kernel* that evaluates a part of the typed tree. So far only tests use this crate.
+//! see them. Everything else is a *kernel* that evaluates a part of the typed tree.
 //!
 //! | | |
 //! |---|---|
@@ -58,6 +58,7 @@ fn plan(
         names,
         columns: BTreeMap::new(),
         with_queries: BTreeMap::new(),
+        repeated_columns: 0,
         doublings: 0,
         next_number: query.columns.len(),
     };
@@ -72,7 +73,10 @@ struct Planner<'a> {
     names: &'a dyn ContextProvider,
     /// The plan's column for each of the tree's. A part that is planned again gets new ones.
     columns: BTreeMap<ColumnId, Lowered>,
-    with_queries: BTreeMap<usize, relations::Derived>,
+    /// Each has the number of columns in its whole plan.
+    with_queries: BTreeMap<usize, (relations::Derived, usize)>,
+    /// The columns in the plans of WITH queries, from their second use on.
+    repeated_columns: usize,
     /// The number of enclosing subqueries that are being planned a second time.
     doublings: usize,
     next_number: usize,

@@ -50,11 +50,13 @@ pub struct EngineWithLimits {
 
 /// An engine that only plans. It has no memory and no slots to run a query.
 pub fn planning_engine() -> &'static dyn QueryEngine {
-    static PLANNER: LazyLock<EngineWithLimits> = LazyLock::new(|| EngineWithLimits {
-        engine: Arc::new(Engine::new(0)),
-        limits: Arc::new(QueryLimits::new(0, 0, 0)),
-    });
+    static PLANNER: LazyLock<EngineWithLimits> = LazyLock::new(|| only_for_planning(Engine::new(0)));
     &*PLANNER
+}
+
+/// Gives an engine limits within which no query runs.
+pub fn only_for_planning(engine: Engine) -> EngineWithLimits {
+    EngineWithLimits { engine: Arc::new(engine), limits: Arc::new(QueryLimits::new(0, 0, 0)) }
 }
 
 impl EngineWithLimits {

@@ -1,6 +1,8 @@
 //! Plans and evaluates the scalar expressions of constraints, defaults, column conversions and procedures.
 //!
-//! The engine plans an expression like the select list of a query, and the light executor's evaluator computes it.
+//! With the binder's rules, an expression is a `BoundExpression`. Otherwise the engine plans it like the select list of
+//! a query, and the light executor's evaluator computes it.
+//!
 //! Plans depend only on the text, the types of the inputs and the rules, so one cache serves all tables and
 //! procedures of the process.
 
@@ -8,10 +10,11 @@ use light::{Abort, Budget};
 use model::budget;
 use model::expression::Evaluator;
 use model::{Code, ColumnType, Error, Result, Value};
-use sql_cluster::expression::{ExpressionPlanner, PlannedExpression};
+use sql_cluster::expression::{ExpressionPlanner, Plan, PlannedExpression};
 use sql_cluster::rules::Rules;
 use sql_engine::expression::{self, LoweredExpression, STATEMENT_TIME_SLOT};
 use sql_engine::{STACK_BYTES, with_row_limits};
+use sql_front::BoundExpression;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -21,7 +24,7 @@ const CACHE_BYTES_MAX: usize = 8 << 20;
 
 /// Plans and planning errors, by the rules, the types of the inputs and the text.
 struct Cache {
-    plans: BTreeMap<String, Result<Arc<LightExpression>>>,
+    plans: BTreeMap<String, Result<Arc<dyn PlannedExpression>>>,
     bytes: usize,
 }
 
@@ -46,12 +49,12 @@ struct Planner;
 
 impl ExpressionPlanner for Planner {
     fn plan(&self, text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Arc<dyn PlannedExpression>> {
-        Ok(cached_plan(text, inputs, rules)?)
+        cached_plan(text, inputs, rules)
     }
 }
 
 /// Returns the cached plan, or else plans the text on a stack of its own.
-fn cached_plan(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Arc<LightExpression>> {
+fn cached_plan(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Arc<dyn PlannedExpression>> {
     static CACHE: Mutex<Cache> = Mutex::new(Cache::EMPTY);
     let lock = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     let mut key = String::new();
@@ -60,16 +63,13 @@ fn cached_plan(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Arc<Li
     if let Some(known) = lock().plans.get(&key) {
         return known.clone();
     }
-    let lowered =
-        stacker::grow(STACK_BYTES, || budget::catch_panic(|| expression::plan_expression(text, inputs, rules)))
-            .unwrap_or_else(|_| Err(Error::internal("the query engine panicked")));
+    let sized = stacker::grow(STACK_BYTES, || budget::catch_panic(|| plan_with_size(text, inputs, rules)))
+        .unwrap_or_else(|_| Err(Error::internal("the query engine panicked")));
     // The outcome of interrupted planning must not be cached.
     budget::check()?;
     let mut cache = lock();
-    cache.bytes += key.len() + lowered.as_ref().map_or(0, |lowered| lowered.bytes);
-    let planned = lowered.map(|LoweredExpression { expr, fallbacks, ty, .. }| {
-        Arc::new(LightExpression { expr, fallbacks, inputs: inputs.to_vec(), ty })
-    });
+    cache.bytes += key.len() + sized.as_ref().map_or(0, |(_, bytes)| *bytes);
+    let planned = sized.map(|(planned, _)| planned);
     cache.plans.insert(key, planned.clone());
     if cache.plans.len() > CACHED_PLANS_MAX || cache.bytes > CACHE_BYTES_MAX {
         let _evicted = std::mem::replace(&mut *cache, Cache::EMPTY);
@@ -79,16 +79,26 @@ fn cached_plan(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Arc<Li
     planned
 }
 
+fn plan_with_size(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<(Arc<dyn PlannedExpression>, usize)> {
+    if rules.uses_binder() {
+        let bound = BoundExpression::new(text, inputs, rules.dialect)?;
+        let bytes = bound.size_bytes();
+        return Ok((Arc::new(bound), bytes));
+    }
+    let LoweredExpression { expr, fallbacks, ty, bytes } = expression::plan_expression(text, inputs, rules)?;
+    Ok((Arc::new(LightExpression { expr, fallbacks, inputs: inputs.to_vec(), ty }), bytes))
+}
+
 impl PlannedExpression for LightExpression {
     fn result_type(&self) -> Option<ColumnType> {
         self.ty
     }
 
-    fn lowered(&self) -> &light::Expr {
-        &self.expr
+    fn plan(&self) -> Plan<'_> {
+        Plan::Light(&self.expr)
     }
 
-    fn has_fallbacks(&self) -> bool {
+    fn may_exceed_scale(&self) -> bool {
         !self.fallbacks.is_empty()
     }
 

@@ -1,4 +1,4 @@
-"""Compares the processor time of the binder with that of the usual front end: `python -m bench.binder --scale 0.3`.
+"""Compares the processor time of the binder with that of the engine's passes: `python -m bench.binder --scale 0.3`.
 
 Two clusters of two replicasets have the same TPC-H tables, and get each query through the PostgreSQL port in
 alternating turns. The report has the 22 queries, and short statements, both repeated and new to the caches.
@@ -12,7 +12,7 @@ import statistics
 import tempfile
 
 from bench.operations import table
-from binding.servers import binder_environment
+from binding.servers import WITHOUT_BINDER
 from harness import Cluster, pg, tpch
 
 SHORT_RUNS = 200
@@ -85,11 +85,13 @@ def main():
     with tempfile.TemporaryDirectory(prefix="picodata-binder-") as name, contextlib.ExitStack() as stack:
         folder, scale = pathlib.Path(name), options.scale
         tpch.generate(str(folder / "data"), scale)
-        environments = {"usual": {}, "binder": binder_environment(folder)}
+        environments = {"earlier": WITHOUT_BINDER, "binder": {}}
         sides = [Side(stack, folder / side, str(folder / "data"), scale, env) for side, env in environments.items()]
         times = measure(sides, tpch.queries(scale), options.turns)
-    rows = [(name, f"{usual:.3f}", f"{bound:.3f}", f"{bound / usual:.2f}") for name, (usual, bound) in times.items()]
-    print(table(["statement", "usual ms", "binder ms", "ratio"], rows))
+    rows = [
+        (name, f"{earlier:.3f}", f"{bound:.3f}", f"{bound / earlier:.2f}") for name, (earlier, bound) in times.items()
+    ]
+    print(table(["statement", "format 21 ms", "binder ms", "ratio"], rows))
 
 
 if __name__ == "__main__":

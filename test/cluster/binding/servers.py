@@ -13,11 +13,8 @@ from harness import postgres
 from harness.instance import ROOT
 
 PROGRAM = ROOT / "build" / "bind"
-
-
-def binder_environment(folder):
-    """The variables with which an instance plans the queries of its PostgreSQL port with the binder."""
-    return {"PICODATA_FAILPOINTS": str(folder / "failpoint"), "PICODATA_BINDER": "1"}
+# With these variables, a cluster's PostgreSQL port uses the engine's own passes.
+WITHOUT_BINDER = {"PICODATA_FORMAT": "21"}
 
 
 class Answer(NamedTuple):

@@ -2,7 +2,6 @@
 
 import pytest
 
-from binding.servers import binder_environment
 from harness import pg
 
 OBJECTS = [
@@ -74,7 +73,7 @@ QUERIES = {
 
 @pytest.fixture(scope="module")
 def sessions(shared_factory, server):
-    cluster = shared_factory.cluster(2, env=binder_environment(shared_factory.folder))
+    cluster = shared_factory.cluster(2)
     with pg.connect(pg.start(cluster, tls=False).wait_balanced()[0]) as ours, server.connect("bound_catalog") as theirs:
         for connection in (ours, theirs):
             for text in OBJECTS:

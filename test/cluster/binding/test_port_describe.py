@@ -2,7 +2,6 @@
 
 import pytest
 
-from binding.servers import binder_environment
 from harness import pg
 
 BOOL, INT8, INT2, INT4, TEXT, FLOAT8, DATE, TIMESTAMP, TIMESTAMPTZ = 16, 20, 21, 23, 25, 701, 1082, 1114, 1184
@@ -61,7 +60,7 @@ WRITES = [
 
 @pytest.fixture(scope="module")
 def connections(shared_factory, server):
-    cluster = shared_factory.cluster(2, env=binder_environment(shared_factory.folder))
+    cluster = shared_factory.cluster(2)
     instance = pg.start(cluster, tls=False).wait_balanced()[0]
     with pg.connect(instance) as ours, server.connect("bound_describe") as theirs:
         for connection in (ours, theirs):

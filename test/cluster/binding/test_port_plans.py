@@ -4,7 +4,6 @@ import re
 
 import pytest
 
-from binding.servers import binder_environment
 from harness import pg
 from sql import test_plans
 
@@ -41,7 +40,7 @@ LATER_QUERIES = {"an expression in an OR"}
 
 @pytest.fixture(scope="module")
 def db(shared_factory):
-    cluster = pg.start(shared_factory.cluster(2, env=binder_environment(shared_factory.folder)), tls=False)
+    cluster = pg.start(shared_factory.cluster(2), tls=False)
     test_plans.fill(cluster.wait_balanced()[0])
     with pg.connect(cluster[0]) as connection:
         for statement in ROUTES.split(";"):
@@ -84,7 +83,7 @@ def test_a_condition_uses_the_key_columns_of_its_index(db, executor, condition, 
     [
         ("SELECT id FROM route WHERE n + 1 = 40", [39]),
         ("SELECT id FROM route WHERE (gone IS NULL OR id = 39) AND n + 1 IN (4, 40)", [3, 39]),
-        ("SELECT id FROM route WHERE lower(name) = 'i'", [1]),
+        ("SELECT id FROM route WHERE lower(name) = lower('İ')", [1]),
         ("SELECT l.id FROM label l LEFT JOIN route r ON r.id = l.id WHERE coalesce(r.n, 0) = 0", [0, 2]),
         ("SELECT l.id FROM route r RIGHT JOIN label l ON r.id = l.id WHERE coalesce(r.n, 0) = 0", [0, 2]),
         ("SELECT r.id FROM route r LEFT JOIN label l ON r.id = l.id AND r.state = 'new' WHERE r.id IN (1, 5)", [1, 5]),

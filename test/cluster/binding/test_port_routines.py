@@ -3,7 +3,6 @@
 import psycopg
 import pytest
 
-from binding.servers import binder_environment
 from binding.test_port import result
 from harness import pg
 
@@ -72,7 +71,7 @@ OTHER_QUERIES = [
 
 @pytest.fixture(scope="module")
 def sessions(shared_factory, server):
-    cluster = shared_factory.cluster(2, env=binder_environment(shared_factory.folder))
+    cluster = shared_factory.cluster(2)
     with pg.connect(pg.start(cluster, tls=False).wait_balanced()[0]) as ours, server.connect("bound_calls") as theirs:
         for connection in (ours, theirs):
             for text in DEFINITIONS:

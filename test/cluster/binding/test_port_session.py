@@ -3,7 +3,6 @@
 import psycopg
 import pytest
 
-from binding.servers import binder_environment
 from harness import pg
 
 DEFINITIONS = [
@@ -88,7 +87,7 @@ SESSION = [
 
 @pytest.fixture(scope="module")
 def sessions(shared_factory, server):
-    cluster = shared_factory.cluster(1, env=binder_environment(shared_factory.folder))
+    cluster = shared_factory.cluster(1)
     with pg.connect(pg.start(cluster, tls=False).wait_balanced()[0]) as ours, server.connect("bound_session") as theirs:
         for connection in (ours, theirs):
             for text in DEFINITIONS:

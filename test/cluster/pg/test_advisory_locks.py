@@ -71,10 +71,15 @@ def test_the_functions_answer_as_in_postgresql(sessions, server, name):
     assert list(play(SCRIPTS[name], *sessions[:2])) == expected
 
 
+def test_a_call_below_a_limit_takes_only_the_locks_of_its_rows(sessions):
+    sessions[0].execute("SELECT pg_advisory_lock(n) FROM generate_series(1, 3) s (n) LIMIT 1")
+    assert sessions[0].execute("SELECT objid FROM pg_locks WHERE locktype = 'advisory'").fetchall() == [(1,)]
+    sessions[0].execute("SELECT pg_advisory_unlock_all()")
+
+
 @pytest.mark.parametrize(
     "text",
     [
-        "SELECT pg_advisory_lock(n) FROM generate_series(1, 3) s (n) LIMIT 1",
         "SELECT pg_advisory_lock(1), CASE WHEN false THEN (SELECT pg_try_advisory_lock(2)) END",
         "EXPLAIN SELECT pg_advisory_lock(1)",
     ],

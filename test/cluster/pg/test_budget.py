@@ -13,11 +13,13 @@ import psycopg
 import pytest
 
 from harness import pg
+from harness.errors import code_or_none
 from harness.soak import short_and_long
 from pg import huge_inputs
 from pg.waits import Background, value
 
 MEMORY_MIB = 256
+LIMIT_EXCEEDED = 20200
 # A timeout, and the CPU time that may follow it. The short forms allow for slow processors.
 SHORT_TIMES_S, LONG_TIMES_S = (0.04, 3), (0.15, 0.5)
 # A call with one of these errors has not reached its function.
@@ -91,7 +93,6 @@ def test_each_function_obeys_the_budget(instance, db, form):
 @pytest.mark.parametrize(
     ("expression", "rows"),
     [
-        ("approx_percentile_cont(0.5, 20000000000000) WITHIN GROUP (ORDER BY g)", 10),
         ("string_agg(repeat('a', 1000 + g % 2), '')", 150_000),
         ("lpad('a', 200000000 + g)", 1),
         ("sum(g) OVER ()", 100_000_000),
@@ -101,6 +102,13 @@ def test_each_function_obeys_the_budget(instance, db, form):
 def test_copies_and_kept_rows_count_toward_the_memory_limit(instance, db, expression, rows):
     with bounded_memory(instance, expression), pytest.raises(psycopg.errors.ProgramLimitExceeded):
         db.execute(f"SELECT max(x) IS NULL FROM (SELECT {expression} x FROM generate_series(1, {rows}) g) r")
+
+
+def test_a_huge_number_of_centroids_takes_no_memory(instance, db):
+    query = "SELECT approx_percentile_cont(0.5, 20000000000000) WITHIN GROUP (ORDER BY g) FROM generate_series(1, 10) g"
+    with bounded_memory(instance, query):
+        assert value(db, query) == 5.5
+        assert code_or_none(instance.sql, query) == LIMIT_EXCEEDED
 
 
 def test_planning_stops_at_the_memory_limit(instance, db):

@@ -8,6 +8,7 @@ import pytest
 
 from harness import pg
 from harness.errors import expect_error
+from harness.settings import changed_settings
 
 SCHEMA = """
 CREATE TABLE doc (id INT PRIMARY KEY, d JSONB CHECK (d @@ '$.price > 0'));
@@ -82,9 +83,10 @@ def test_the_search_path_finds_the_table_of_a_record(db):
 
 def test_the_size_of_a_json_value_is_limited(db):
     select = "SELECT length(json_build_array(s, s)::text) FROM (SELECT repeat('x', 135000000) AS s) AS t"
-    with pg.connect(db) as connection, pytest.raises(psycopg.errors.ProgramLimitExceeded, match="256 MiB"):
+    with changed_settings(db, sql_memory_max_mb=1024), pg.connect(db) as connection:
         connection.execute("SET statement_timeout = '2min'")
-        connection.execute(select)
+        with pytest.raises(psycopg.errors.ProgramLimitExceeded, match="256 MiB"):
+            connection.execute(select)
 
 
 def test_the_definition_of_a_view_can_be_run_again(db):

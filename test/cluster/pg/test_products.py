@@ -2,7 +2,6 @@
 
 from decimal import Context, Decimal
 
-import psycopg
 import pytest
 
 from harness import pg
@@ -64,17 +63,16 @@ def test_a_product_gets_the_scale_that_its_value_needs(cluster, conn, executor):
         assert conn.execute("INSERT INTO token VALUES (%s, %s) RETURNING a * a", [key, factor]).fetchone() == (square,)
         assert conn.execute(query).fetchone() == (square,)
         assert cluster[0].sql(query) == [[square]]
-    # No scale holds both the smallest and the largest.
-    with pytest.raises(psycopg.errors.NumericValueOutOfRange):
-        conn.execute("SELECT a * a FROM token")
+    # No one scale holds both the smallest and the largest.
+    assert conn.execute("SELECT min(a * a), max(a * a) FROM token").fetchone() == (Decimal("1e-36"), Decimal("1e16"))
     conn.execute("DELETE FROM token WHERE id > 0; CREATE INDEX ON token ((a * a))")
     assert conn.execute("SELECT id FROM token WHERE a * a > 0").fetchall() == [(0,)]
     conn.execute("DROP TABLE token")
 
 
-def test_a_product_of_39_digits_is_rounded(conn):
+def test_a_product_of_39_digits_is_exact(conn):
     query = "SELECT (a * a)::text FROM (SELECT 11.123456789012345678::numeric(38,18)) t (a)"
-    assert conn.execute(query).fetchone() == ("123.731290937024843752527968",)
+    assert conn.execute(query).fetchone() == ("123.731290937024843752527968299765279684",)
 
 
 def test_a_product_makes_room_for_the_other_values_of_its_column(conn):

@@ -102,7 +102,7 @@ def test_parameters_and_functions_describe_the_port(pg_cluster, conn):
     host, port = pg.address_of(pg_cluster[0])
     conn.execute("RESET ALL")
     assert [conn.execute(f"SHOW {name}").fetchone()[0] for name in ("port", "ssl")] == [str(port), "on"]
-    assert conn.execute("SELECT inet_server_addr()::text, inet_server_port()").fetchone() == (host, port)
+    assert conn.execute("SELECT inet_server_addr()::text, inet_server_port()").fetchone() == (f"{host}/32", port)
     with pytest.raises(psycopg.errors.CantChangeRuntimeParam):
         conn.execute("SET max_connections = 5")
     row = conn.execute("SELECT ssl, version, cipher, bits FROM pg_stat_ssl WHERE pid = pg_backend_pid()").fetchone()
@@ -125,7 +125,7 @@ def test_functions_describe_the_session(conn):
     names = [column.name for column in cursor.description]
     assert names == ["current_user", "session_user", "user", "current_catalog", "current_database"]
     facts = "pg_backend_pid(), pg_is_in_recovery(), inet_client_addr()::text, pg_postmaster_start_time() < now()"
-    assert conn.execute(f"SELECT {facts}").fetchone() == (conn.info.backend_pid, False, "127.0.0.1", True)
+    assert conn.execute(f"SELECT {facts}").fetchone() == (conn.info.backend_pid, False, "127.0.0.1/32", True)
     assert conn.execute("SELECT version()").fetchone()[0].startswith("PostgreSQL 15.0 (picodata ")
     conn.execute("SET application_name = 'reports'")
     own = "SELECT application_name FROM pg_stat_activity WHERE pid = pg_backend_pid()"
@@ -192,9 +192,8 @@ def test_a_setting_that_is_not_obeyed_is_refused(pg_cluster, conn, assignment):
         ("IntervalStyle = iso_8601", "INTERVAL '1 year 2 days 3 seconds'"),
     ],
 )
-def test_text_formats_apply_to_results_and_refuse_casts(both, assignment, value):
-    both.compare([f"SELECT ({value})::text", f"SET {assignment}", f"SELECT {value}"])
-    assert outcome(both.ours, f"SELECT ({value})::text") == UNSUPPORTED
+def test_text_formats_apply_to_results_and_casts(both, assignment, value):
+    both.compare([f"SELECT ({value})::text", f"SET {assignment}", f"SELECT {value}", f"SELECT ({value})::text"])
 
 
 def test_limits_and_modes_are_obeyed(both):

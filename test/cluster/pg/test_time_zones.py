@@ -216,10 +216,13 @@ def test_views_and_routines_obey_the_zone_of_their_caller(both):
     both.compare(f"{query} ORDER BY id" for query in queries)
 
 
+def test_the_fields_of_a_row_are_printed_in_the_zone(both):
+    both.compare(["SELECT (id, at)::text FROM events ORDER BY id"])
+
+
 @pytest.mark.parametrize(
     "statement",
     [
-        "SELECT (id, at)::text FROM events",
         "SELECT date_format(at, '%H') FROM events",
         "SELECT count(*) OVER (ORDER BY at RANGE INTERVAL '1 day' PRECEDING) FROM events",
         "CREATE TABLE refused (id INT PRIMARY KEY, at TIMESTAMPTZ DEFAULT '2024-01-01')",

@@ -283,14 +283,16 @@ def test_a_value_that_only_postgresql_has_is_refused(both, name, text):
 @pytest.mark.parametrize(
     ("text", "values"),
     [
-        ("SELECT (s || '.50')::numeric FROM (SELECT id::text AS s FROM t) AS x", []),  # It loses its last zero.
-        ("SELECT sum(r) FROM t", []),  # It is a double precision.
-        ("SELECT max(c) FROM t", []),  # It is not padded.
         ("SELECT $1::bytea", ["\\x0"]),  # The error is 22P02, not 22023.
     ],
 )
 def test_known_differences(both, text, values):
     compare(both, execute, text, values)
+
+
+@pytest.mark.parametrize("item", ["(id::text || '.50')::numeric", "sum(r)", "max(c)"])
+def test_a_value_keeps_its_zeros_its_type_and_its_padding(both, item):
+    assert compare(both, execute, f"SELECT {item} FROM t")["rows"]
 
 
 def test_a_cast_to_an_array_of_varchar_names_its_column(both):
@@ -342,10 +344,8 @@ def test_try_cast_is_not_rewritten_like_a_cast_to_numeric(both):
 
 
 @pytest.mark.parametrize("value", ["(d / 7e30)", "(d * 1e30)", "(id || 'e-30')", "0." + "1" * 39])
-def test_a_cast_to_numeric_fails_instead_of_rounding(both, value):
-    result = execute(both[0], f"SELECT {value}::numeric FROM t")
-    assert outcome(result) == "22003"
-    assert b"numeric(" in result.error_field(pq.DiagnosticField.MESSAGE_HINT)
+def test_a_cast_to_numeric_does_not_round(both, value):
+    assert compare(both, execute, f"SELECT {value}::numeric FROM t")["rows"]
 
 
 def test_a_cast_to_numeric_has_ten_digits_over_iproto(pg_cluster):

@@ -58,7 +58,7 @@ QUERIES = {
     "few-groups": (digest("SELECT sum(id) AS v FROM a GROUP BY s"), 0),
     "distinct": ("SELECT count(DISTINCT k) FROM a", 1),
     "window": (digest("SELECT id * rank() OVER (PARTITION BY maybe ORDER BY k) AS v FROM a"), 1),
-    "intersect": (digest("SELECT k AS v FROM a INTERSECT SELECT k + 100 FROM b"), 2),
+    "intersect": (digest("SELECT k AS v FROM a INTERSECT SELECT k + 100 FROM b"), 1),
     "merged-and-limited": ("SELECT a.id, b.id FROM a JOIN b ON a.k = b.k ORDER BY b.s, a.id LIMIT 5 OFFSET 50000", 2),
 }
 

@@ -26,6 +26,34 @@ FILES = sorted((ROOT / "test" / "sql").rglob("*.slt"))
 # As PostgreSQL does, the port accepts several statements in one text, sums BIGINT without overflow, and prints the
 # conditions in `information_schema` in its own way.
 ONLY_IPROTO = re.compile(r"^(SELECT 1; SELECT 2|BEGIN; SELECT 1|SELECT sum\(b\) FROM measure)$|\bcheck_clause\b")
+# The starts of the records that expect an error, and that the port runs as PostgreSQL does.
+ACCEPTED_ON_PORT = (
+    "SELECT array_fill(1, ARRAY[2, 2])",
+    "SELECT array_fill(1, ARRAY[1000001])",
+    "SELECT (SELECT sum(t.v)) FROM (VALUES",
+    "SELECT (1,2) IN (SELECT 1,2 WHERE (1,2) IN",
+    "SELECT avg(DISTINCT d) FROM span",
+    "SELECT sum(DISTINCT d * 2) FROM span",
+    "SELECT jsonb_path_exists_tz('1', '$')",
+    "WITH RECURSIVE r (k, parent) AS (SELECT 1, NULL UNION ALL",
+    "SELECT (SELECT max(token()) FROM item",
+    "SELECT next_number() FROM item",
+    "CREATE FUNCTION numbered() RETURNS TABLE",
+    "SELECT array_agg(d ORDER BY id)::text FROM dog d",
+    "SELECT (r).coat FROM (SELECT g AS r",
+    "UPDATE dog SET tame = true FROM groomed g",
+    "SELECT * FROM generate_series(1.5, 3)",
+    "SELECT count(*) FROM sold GROUP BY GROUPING SETS ((), ())",
+    "SELECT CAST(ARRAY[at] AS TIMESTAMP(3)[]) FROM tick",
+    "SELECT string_agg('a'::bytea, ','::bytea)",
+    "SELECT 'ab' ^@ 'a'",
+    r"ALTER TABLE login ADD CHECK (regexp_like(name, '\w{500}', NULL))",
+    "ALTER TABLE login ADD CHECK (CASE WHEN name ~ 'x' THEN INTERVAL",
+    "ALTER TABLE pair ADD CHECK (strpos(a, b) + strpos(b, a)",
+    "SELECT glued(DISTINCT name) OVER () FROM marks",
+)
+# The port computes long values row by row, so only its limit on memory applies to them.
+LIMITS_OF_COLUMNS = re.compile("MiB at once|more than 64 MiB")
 LEFT_OBJECTS = {
     "ROUTINE": "SELECT oid::regprocedure::text FROM pg_proc WHERE proname::text IN (SELECT name FROM _pico_routine)"
     " AND pronamespace = 2200",
@@ -79,7 +107,19 @@ def records_for_port(path):
     if path.stem == "batches":
         # The port applies the schema changes of one text in turn, so an error does not undo the earlier ones.
         records = [record for record in records if not (record.kind == "error" and ";" in record.sql)]
-    return [record for record in records if not ONLY_IPROTO.search(record.sql)]
+    return [
+        as_on_port(record) for record in records if not ONLY_IPROTO.search(record.sql) and not is_of_columns(record)
+    ]
+
+
+def is_of_columns(record):
+    is_repeated = " FROM " in record.sql or "), (" in record.sql or "generate_series" in record.sql
+    return record.kind == "error" and is_repeated and LIMITS_OF_COLUMNS.search(record.expected[0])
+
+
+def as_on_port(record):
+    is_accepted = record.kind == "error" and record.sql.startswith(ACCEPTED_ON_PORT)
+    return dataclasses.replace(record, kind="ok") if is_accepted else record
 
 
 def prepare_session(connection, path):

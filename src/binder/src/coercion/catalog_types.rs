@@ -65,6 +65,8 @@ impl Binder<'_> {
     /// Extends `made_castable` with the casts between the catalog's numbers and all others, and from arrays to vectors.
     pub(crate) fn made_castable_in_catalog(&mut self, value: Expr, target: &Type) -> Result<Expr> {
         let is_number = |ty: &Type| is_identifier(ty) || ty.category() == Type::INT8.category();
+        let is_empty_array = value.operands.is_empty()
+            && matches!(value.operation, scalar::Operation::Call(entry) if entry.id == "array(any)");
         match target.base() {
             _ if !self.catalog.is_lenient() || can_coerce(&value.ty, target, CastContext::Explicit) => Ok(value),
             Base::XID if is_number(&value.ty) => self
@@ -73,7 +75,7 @@ impl Binder<'_> {
             _ if is_identifier(&value.ty) && is_number(target) => {
                 self.coerce(value, &Type::INT8, CastContext::Explicit)
             }
-            base if base.is_vector() && value.ty.element().is_some_and(is_number) => {
+            base if base.is_vector() && (value.ty.element().is_some_and(is_number) || is_empty_array) => {
                 let numbers = self.coerce(value, &Type::INT8.array(), CastContext::Explicit)?;
                 self.call("array_to_string", [numbers, Expr::constant(Value::Text(" ".into()), Type::TEXT)])
             }

@@ -88,6 +88,22 @@ pub fn check_same_fields(first: &Type, second: &Type) -> Result<()> {
     }
 }
 
+/// In `VALUES (ROW(1)), (ROW(NULL))`, gives the NULL the type that the field has in the other records.
+fn give_types_to_null_fields(records: &mut [&mut Expr]) {
+    let is_null = |field: &Expr| field.as_constant() == Some(&Value::Null);
+    let mut built: Vec<_> = records.iter_mut().filter(|it| it.operation == Operation::Record).collect();
+    for at in 0..built.first().map_or(0, |first| first.operands.len()) {
+        let typed = built.iter().filter_map(|it| it.operands.get(at)).find(|field| !is_null(field));
+        let Some(ty) = typed.map(|field| field.ty.without_modifier()) else { continue };
+        for record in built.iter_mut().filter(|it| it.operands.get(at).is_some_and(is_null)) {
+            record.operands[at].ty = ty.clone();
+            if let Type::Record(fields) = &mut record.ty {
+                std::sync::Arc::make_mut(fields)[at].ty = ty.clone();
+            }
+        }
+    }
+}
+
 /// Reads the text in a parameter when it is evaluated, as a literal is read when it is bound.
 fn read_parameter(parameter: Expr, target: &Type) -> Result<Expr> {
     let ty = target.without_modifier();
@@ -176,10 +192,19 @@ impl Binder<'_> {
         Ok(())
     }
 
+    /// Like `coerce_in_place`, as CAST does.
+    pub(crate) fn cast_in_place(&mut self, expr: &mut Expr, target: &Type) -> Result<()> {
+        let taken = std::mem::replace(expr, Expr::boolean(false));
+        *expr = self.coerce(taken, target, CastContext::Explicit)?;
+        Ok(())
+    }
+
     /// Converts expressions to their common type, and returns it.
     pub(crate) fn unify<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, form: &str) -> Result<Type> {
         let mut exprs: Vec<&mut Expr> = exprs.into_iter().collect();
         self.mix_bytes_with_strings(&mut exprs)?;
+        self.mix_printed_values(&mut exprs)?;
+        give_types_to_null_fields(&mut exprs);
         let common = common_type(exprs.iter().map(|expr| &expr.ty), form)?;
         exprs.into_iter().try_for_each(|expr| self.coerce_in_place(expr, &common))?;
         Ok(common)
@@ -187,6 +212,14 @@ impl Binder<'_> {
 
     /// Converts the argument of a form that needs one type, such as WHERE or LIMIT.
     pub(crate) fn require(&mut self, expr: Expr, target: &Type, form: &str) -> Result<Expr> {
+        let is_converted = match form {
+            "WHEN" => expr.ty.category() == Type::INT4.category(),
+            "LIMIT" | "OFFSET" => expr.ty.category() == Category::STRING,
+            _ => false,
+        };
+        if is_converted && self.catalog.is_lenient() {
+            return self.convert_freely(expr, target);
+        }
         if !can_coerce(&expr.ty, target, CastContext::Assignment) {
             return Err(mismatch(format!("argument of {form} must be type {target}, not type {}", expr.ty)));
         }

@@ -13,7 +13,7 @@ use crate::{Binder, RoutineDescription};
 use model::{Error, Result, sqlstate};
 use scalar::order::check_comparable;
 use scalar::table::Kind;
-use scalar::{Base, ColumnId, Expr, Type};
+use scalar::{Base, ColumnId, Expr, Type, builtins};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments};
 
 fn misused(name: &str, fault: &str) -> Error {
@@ -130,11 +130,25 @@ impl<'a> Binder<'a> {
         let has_star = matches!(written, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]) && !is_distinct;
         let mut arguments = self.arguments(if has_star { &[] } else { written })?;
         let mut within_group = self.sort_keys(&function.within_group)?;
+        let (is_lenient, as_aggregate) = (self.catalog.is_lenient(), format!("{name}_agg"));
+        // `percentile_cont(x, 0.5)` is `percentile_cont(0.5) WITHIN GROUP (ORDER BY x)`.
+        if is_lenient && name.contains("percentile_cont") && within_group.is_empty() && arguments.values.len() > 1 {
+            within_group.push(SortKey {
+                value: arguments.values.remove(0),
+                is_descending: false,
+                are_nulls_first: false,
+            });
+        }
+        let is_aggregate =
+            is_lenient && function.over.is_none() && builtins().lenient_by_name(&as_aggregate).next().is_some();
+        let name = if is_aggregate { &as_aggregate } else { name };
         arguments.values.extend(within_group.iter().map(|key| key.value.clone()));
         let resolved = self.choose_function(name, &mut arguments)?;
         let entry = resolved.entry;
         match (entry.kind, within_group.len()) {
-            (Kind::Aggregate, _) if written.is_empty() => return Err(misused(name, "needs an argument or *")),
+            (Kind::Aggregate, _) if written.is_empty() && !is_lenient => {
+                return Err(misused(name, "needs an argument or *"));
+            }
             (Kind::OrderedSetAggregate, 1) | (Kind::Aggregate | Kind::Window, 0) => {}
             (Kind::OrderedSetAggregate, _) => return Err(misused(name, "needs WITHIN GROUP with one key")),
             _ => return Err(misused(name, "takes no WITHIN GROUP")),

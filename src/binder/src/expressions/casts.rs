@@ -72,6 +72,12 @@ impl<'a> Binder<'a> {
         let (operand, (target, domain)) = (without_parentheses(operand), self.type_or_domain(target)?);
         let bound = match operand {
             ast::Expr::Array(array) if target.element().is_some() => self.array(array, Some(&target))?,
+            // As bytes, an odd number of digits would get four more bits.
+            ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::HexStringLiteral(digits), .. })
+                if matches!(target.base(), Base::BIT | Base::VARBIT) =>
+            {
+                super::untyped(format!("x{digits}"))
+            }
             _ => self.expr(operand)?,
         };
         let bound = self.made_castable_in_catalog(bound, &target)?;

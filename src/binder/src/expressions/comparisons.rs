@@ -7,7 +7,7 @@ use super::without_parentheses;
 use crate::Binder;
 use crate::coercion::implicit_common_type;
 use crate::errors::{invalid, malformed, unsupported};
-use crate::overloads::{array_constructor, array_of, resolve_operator};
+use crate::overloads::{Arguments, array_constructor, array_of};
 use crate::relation::{Output, SubqueryKind};
 use model::{Result, Value, sqlstate};
 use scalar::table::{CastContext, Volatility};
@@ -207,7 +207,16 @@ impl<'a> Binder<'a> {
         let array = crate::coercion::vector_as_array(array)?;
         let needs = |what: &str| invalid(sqlstate::WRONG_OBJECT_TYPE, format!("ANY and ALL need {what}"));
         let element = if array.ty.is_unknown() { Some(&array.ty) } else { array.ty.element() };
-        let resolved = resolve_operator(name, &[&left.ty, element.ok_or_else(|| needs("an array or a subquery"))?])?;
+        let element =
+            Expr::new(Operation::Subject, [], element.ok_or_else(|| needs("an array or a subquery"))?.clone());
+        let mut arguments = Arguments { values: vec![left, element], ..Arguments::default() };
+        let resolved = self.choose(name, true, &mut arguments)?;
+        let (element, left) = (arguments.values.remove(1), arguments.values.remove(0));
+        // A lenient conversion applies to each element.
+        let array = match element.ty.clone().array() {
+            _ if element.operands.is_empty() => array,
+            ty => Expr::new(Operation::ForEach, [array, element], ty),
+        };
         if resolved.result != Type::BOOL {
             return Err(needs("an operator that returns a boolean"));
         }

@@ -55,6 +55,9 @@ impl<'a> Binder<'a> {
         let form = name.to_uppercase();
         let wrong_count = || malformed(format!("{form} has a wrong number of arguments"));
         if name == "nullif" {
+            if values.iter().any(|it| it.ty.category() == Type::INT4.category()) {
+                self.mix_with_strings(values.iter_mut().collect(), &form)?;
+            }
             return self.nullif(values.try_into().map_err(|_| wrong_count())?);
         }
         if values.is_empty() {

@@ -141,6 +141,11 @@ impl<'a> Binder<'a> {
 
     fn subscripted(&mut self, container: Expr, subscripts: &[&'a Subscript]) -> Result<Expr> {
         let ty = container.ty.clone();
+        if ty.base() == Base::JSON && self.catalog.is_lenient() {
+            return subscripts.iter().try_fold(container, |document, subscript| {
+                self.jsonb_subscript(subscript).and_then(|key| self.operator("->", [document, key]))
+            });
+        }
         if ty.base() == Base::JSONB {
             let keys = subscripts.iter().map(|subscript| self.jsonb_subscript(subscript));
             return syntax_call(
@@ -163,6 +168,8 @@ impl<'a> Binder<'a> {
             return Err(model::array::too_many_dimensions());
         }
         let is_slice = subscripts.iter().any(|subscript| matches!(subscript, Subscript::Slice { .. }));
+        let is_subarray =
+            self.catalog.is_lenient() && subscripts.len() < super::lenient::written_dimensions(&container);
         let mut operands = vec![container];
         let mut position =
             |it: &'a ast::Expr| self.expr(it).and_then(|it| self.require(it, &Type::INT4, "a subscript"));
@@ -181,6 +188,7 @@ impl<'a> Binder<'a> {
         }
         match is_slice {
             true => syntax_call("slice(anyarray,any)", operands, ty),
+            false if is_subarray => syntax_call("subarray(anyarray,any)", operands, ty),
             false => syntax_call("subscript(anyarray,any)", operands, element.clone()),
         }
     }

@@ -8,7 +8,7 @@ use crate::errors::{malformed, unsupported};
 use crate::relation::SubqueryKind;
 use model::Result;
 use scalar::table::CastContext;
-use scalar::{Expr, Type};
+use scalar::{Base, Expr, Type};
 use sqlparser::ast::{self, CeilFloorKind, DateTimeField, FunctionArg, FunctionArgExpr, TrimWhereField};
 
 pub fn trim_function(side: Option<TrimWhereField>) -> &'static str {
@@ -60,8 +60,12 @@ impl<'a> Binder<'a> {
             E::Extract { field, expr, .. } => {
                 let field =
                     if let DateTimeField::Custom(name) = field { name.value.clone() } else { field.to_string() };
-                let source = self.expr(expr)?;
-                self.call("extract", [untyped(field.to_lowercase()), source])
+                let (field, mut source) = (field.to_lowercase(), self.expr(expr)?);
+                let is_of_time = ["hour", "minute", "sec", "milli", "micro"].iter().any(|it| field.starts_with(it));
+                if is_of_time && source.ty.base() == Base::DATE && self.catalog.is_lenient() {
+                    self.cast_in_place(&mut source, &Base::TIMESTAMP.into())?;
+                }
+                self.call("extract", [untyped(field), source])
             }
             E::IsNormalized { expr, form, negated } => {
                 let arguments = [self.expr(expr)?, untyped(form.map_or("NFC".into(), |form| form.to_string()))];

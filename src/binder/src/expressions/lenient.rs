@@ -4,9 +4,9 @@
 use super::containers::field;
 use super::literals::untyped;
 use crate::Binder;
-use crate::coercion::{can_coerce, common_type};
+use crate::coercion::{can_coerce, common_type, implicit_common_type};
 use crate::errors::{malformed, mismatch, unsupported};
-use crate::overloads::{array_constructor, is_temporal, syntax_call};
+use crate::overloads::{array_constructor, is_read_from_strings, is_stored_as_text, is_temporal, syntax_call};
 use crate::relation::Output;
 use model::{Result, Value};
 use scalar::table::CastContext;
@@ -25,6 +25,12 @@ fn is_call_of(expr: &Expr, name: &str) -> bool {
 /// Whether `get_field` takes this value, and a subscript means it.
 pub(super) fn has_named_parts(expr: &Expr) -> bool {
     matches!(expr.ty, Type::Record(_)) || is_call_of(expr, "named_struct") || is_call_of(expr, "map")
+}
+
+/// The number of dimensions of an array that is built in the same expression. Any other array counts as having one.
+pub(super) fn written_dimensions(array: &Expr) -> usize {
+    let first = array.operands.first().filter(|item| is_call_of(array, "array") && item.ty.element().is_some());
+    1 + first.map_or(0, written_dimensions)
 }
 
 /// An untyped literal that is a number is the argument of PostgreSQL's `to_timestamp`.
@@ -58,14 +64,44 @@ impl<'a> Binder<'a> {
         let count = values.len();
         let has_text = values.first().is_some_and(is_text_of_time);
         let has_time = values.first().is_some_and(|it| is_temporal(&it.ty));
+        let has_number = values.first().is_some_and(|it| is_number(&it.ty));
+        let has_array = values.first().is_some_and(|it| it.ty.element().is_some());
         let mut take = || std::mem::take(values);
         Ok(Some(match (name, count) {
             ("uuid", 0) => self.call("gen_random_uuid", [])?,
-            ("now" | "statement_timestamp" | "transaction_timestamp" | "clock_timestamp" | "version", 1..) => {
-                self.call(name, [])?
+            (
+                "now"
+                | "statement_timestamp"
+                | "transaction_timestamp"
+                | "clock_timestamp"
+                | "version"
+                | "current_schema",
+                1..,
+            ) => self.call(name, [])?,
+            ("current_date", 1..) => self.plain_call(name, &[])?,
+            ("nvl", 2) => {
+                self.print_unless_alike(values)?;
+                self.conditional("coalesce", std::mem::take(values))?
             }
-            ("nvl", 2) => self.conditional("coalesce", take())?,
-            ("nvl2", 3) => self.nvl2(exactly(name, take())?)?,
+            ("nvl2", 3) => {
+                self.print_unless_alike(&mut values[1..])?;
+                self.nvl2(exactly(name, std::mem::take(values))?)?
+            }
+            ("array_to_json", 1) if !has_array => self.call("to_json", take())?,
+            ("array_dims", 1) if has_array => syntax_call("array_lengths(anyarray)", take(), Type::INT8.array())?,
+            ("date_bin", 3) => {
+                let call = self.call(name, take())?;
+                syntax_call(&format!("bin_of_any_stride(interval,{0:#},{0:#})", call.ty), call.operands, call.ty)?
+            }
+            ("jsonb_delete", 2) => {
+                let [mut document, key] = exactly(name, take())?;
+                document = self.coerce(document, &Base::JSONB.into(), CastContext::Explicit)?;
+                self.operator("-", [document, key])?
+            }
+            ("to_date", 1) if has_number => {
+                let days = self.coerce(take().remove(0), &Type::INT4, CastContext::Explicit)?;
+                self.operator("+", [Expr::constant(Value::Date(0), Base::DATE.into()), days])?
+            }
             ("datepart", 2) => self.whole_date_part(exactly(name, take())?)?,
             ("to_date", 1) => self.coerce(take().remove(0), &Base::DATE.into(), CastContext::Explicit)?,
             ("to_timestamp", 1) if has_text => self.call("to_timestamp_micros", take())?,
@@ -93,9 +129,30 @@ impl<'a> Binder<'a> {
             ("map" | "make_map" | "map_keys" | "map_values" | "map_entries" | "map_extract", _) => {
                 self.map_call(name, take())?
             }
-            ("arrow_field" | "arrow_metadata", _) => return Err(unsupported(format_args!("the function {name}"))),
+            ("arrow_field", 1) => self.arrow_field(take().remove(0))?,
+            // The values in a plan of typed trees have no metadata.
+            ("arrow_metadata", 1) => self.map_call("make_map", Vec::new())?,
             _ => return Ok(None),
         }))
+    }
+
+    /// Converts values to text if they have no common type.
+    fn print_unless_alike(&mut self, values: &mut [Expr]) -> Result<()> {
+        self.mix_with_strings(values.iter_mut().collect(), "NVL")?;
+        if implicit_common_type(values.iter().map(|it| &it.ty)).is_some() {
+            return Ok(());
+        }
+        values.iter_mut().try_for_each(|value| self.cast_in_place(value, &Type::TEXT))
+    }
+
+    fn arrow_field(&mut self, value: Expr) -> Result<Expr> {
+        let (value, mut parts) = (self.with_known_type(value)?, Vec::new());
+        for name in ["name", "data_type", "nullable"] {
+            let (copy, name) = (self.copy(&value)?, self.with_known_type(untyped(name))?);
+            parts.extend([name.clone(), self.call("arrow_field_part", [copy, name])?]);
+        }
+        parts.extend([self.with_known_type(untyped("metadata"))?, self.map_call("make_map", Vec::new())?]);
+        syntax_call("named_struct(any)", parts, Type::TEXT)
     }
 
     fn nvl2(&mut self, [tested, mut present, mut absent]: [Expr; 3]) -> Result<Expr> {
@@ -136,6 +193,7 @@ impl<'a> Binder<'a> {
     }
 
     fn array_of_values(&mut self, mut values: Vec<Expr>) -> Result<Expr> {
+        self.mix_with_strings(values.iter_mut().collect(), "ARRAY")?;
         let ty = self.unify(&mut values, "ARRAY")?;
         array_constructor(values, ty)
     }
@@ -156,6 +214,9 @@ impl<'a> Binder<'a> {
                 });
                 let arrays = vec![self.array_of_values(keys)?, self.array_of_values(items)?];
                 self.map_call("map", arrays)
+            }
+            "map" if values.len() == 2 && values.iter().all(|it| it.ty.element().is_none()) => {
+                self.map_call("make_map", values)
             }
             "map" if values.len() == 2 => {
                 check_arrays(name, &values).and_then(|()| syntax_call("map(any,any)", values, Type::TEXT))
@@ -201,7 +262,13 @@ impl<'a> Binder<'a> {
             }
             container = self.record(fields)?;
         }
-        field(container, &name_in(&key)?)
+        let name = name_in(&key)?;
+        // Stored views do not tell `struct`, whose first field is `c0`, from ROW, whose first field is `f1`.
+        let name_in_row = name.strip_prefix('c').and_then(|at| at.parse::<u16>().ok()).map(|at| u32::from(at) + 1);
+        let name_in_row = name_in_row.map(|number| format!("f{number}"));
+        let has = |name: &String| matches!(&container.ty, Type::Record(all) if all.iter().any(|it| it.name == *name));
+        let name = name_in_row.filter(|other| !has(&name) && has(other)).unwrap_or(name);
+        field(container, &name)
     }
 
     pub(super) fn try_cast(&mut self, operand: &'a ast::Expr, target: &ast::DataType) -> Result<Expr> {
@@ -218,6 +285,9 @@ impl<'a> Binder<'a> {
 
     /// Converts the operand of a cast that PostgreSQL lacks to a type from which it has one.
     pub(crate) fn made_castable(&mut self, value: Expr, target: &Type) -> Result<Expr> {
+        let is_scalar = is_number(&value.ty)
+            || is_temporal(&value.ty)
+            || matches!(value.ty.base(), Base::BOOL | Base::INTERVAL | Base::BYTEA);
         match (value.ty.base(), target.base()) {
             _ if !self.catalog.is_lenient() || can_coerce(&value.ty, target, CastContext::Explicit) => Ok(value),
             // `x'a5'` is a binary string here, and a bit string in PostgreSQL.
@@ -226,6 +296,16 @@ impl<'a> Binder<'a> {
                 self.operator("||", [untyped("x"), digits])
             }
             (from, Base::JSONB) if from == Base::BOOL || is_number(&value.ty) => self.call("to_jsonb", [value]),
+            (from, Base::JSON) if from != Base::UNKNOWN => self.call("to_json", [value]),
+            (Base::JSON | Base::JSONB | Base::UUID, Base::BYTEA) => {
+                let text = self.coerce(value, &Type::TEXT, CastContext::Explicit)?;
+                self.call("convert_to", [text, untyped("UTF8")])
+            }
+            _ if target.element().is_some() && is_scalar => {
+                let ty = value.ty.clone();
+                array_constructor(vec![value], ty)
+            }
+            (Base::VARBIT, Base::INT4 | Base::INT8) => self.coerce(value, &Base::BIT.into(), CastContext::Explicit),
             (Base::BOOL, _) if is_number(target) => self.coerce(value, &Type::INT4, CastContext::Explicit),
             (_, Base::BOOL) if is_number(&value.ty) => self.operator("<>", [value, super::literals::integer(0)]),
             _ => Ok(value),
@@ -254,10 +334,30 @@ impl<'a> Binder<'a> {
             _ if is_number(&other) || is_temporal(&other) => other,
             _ => return Ok(()),
         };
-        values.iter_mut().try_for_each(|value| {
+        values.iter_mut().try_for_each(|value| self.cast_in_place(value, &target))
+    }
+
+    /// Converts values without a common type, if they are strings or can be read from them, as UUIDs and times can.
+    pub(crate) fn mix_printed_values(&mut self, values: &mut [&mut Expr]) -> Result<()> {
+        let types = || values.iter().map(|it| &it.ty).filter(|ty| !ty.is_unknown());
+        if !self.catalog.is_lenient() || implicit_common_type(types()).is_some() {
+            return Ok(());
+        }
+        let is_printed = |ty: &Type| is_stored_as_text(ty) || ty.category() == Category::STRING;
+        let target = match implicit_common_type(types().filter(|ty| !is_printed(ty))) {
+            _ if types().all(is_printed) => Type::TEXT,
+            Some(other) if is_temporal(&other) || other.base() == Base::BYTEA => other,
+            Some(other) if is_read_from_strings(&other) => other.without_modifier(),
+            None if types().all(|ty| ty.element().is_some()) && types().any(|ty| *ty == Type::TEXT.array()) => {
+                Type::TEXT.array()
+            }
+            _ => return Ok(()),
+        };
+        for value in values {
             let taken = std::mem::replace(&mut **value, Expr::boolean(false));
-            self.coerce(taken, &target, CastContext::Explicit).map(|converted| **value = converted)
-        })
+            **value = self.convert_freely(taken, &target)?;
+        }
+        Ok(())
     }
 }
 

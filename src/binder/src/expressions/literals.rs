@@ -53,7 +53,8 @@ impl<'a> Binder<'a> {
             V::DollarQuotedString(quoted) => Ok(untyped(&quoted.value)),
             // These are bits in PostgreSQL, but have always been bytes here, as in the standard.
             V::HexStringLiteral(digits) => {
-                self.coerce(untyped(format!("\\x{digits}")), &Base::BYTEA.into(), CastContext::Explicit)
+                let padding = "0".repeat(digits.len() % 2);
+                self.coerce(untyped(format!("\\x{padding}{digits}")), &Base::BYTEA.into(), CastContext::Explicit)
             }
             // Outside a statement this stays refused: routines have always read it as text, and evaluate it so.
             V::NationalStringLiteral(text) if self.level.clause != Clause::Standalone => {
@@ -87,6 +88,21 @@ impl<'a> Binder<'a> {
         self.coerce(text, &ty, CastContext::Explicit).map_err(at(literal.value.span))
     }
 
+    /// Reads `INTERVAL 3 HOUR` and `INTERVAL '1' WEEK`, which PostgreSQL lacks. None for its own forms.
+    fn lenient_interval(&self, value: &ast::Expr, unit: Option<IntervalUnitName>) -> Option<Result<Expr>> {
+        let text = match signed_number(value) {
+            _ if !self.catalog.is_lenient() => return None,
+            Some(_) => value.to_string(),
+            None if interval_modifier(unit, None).is_ok() => return None,
+            None => match value {
+                ast::Expr::Value(literal) => literal.value.clone().into_string()?,
+                _ => return None,
+            },
+        };
+        let interval = model::interval::parse(&text, unit.unwrap_or(IntervalUnitName::Second));
+        Some(interval.map(|it| Expr::constant(it.into_value(), Base::INTERVAL.into())))
+    }
+
     pub(super) fn interval_literal(&mut self, interval: &'a ast::Interval) -> Result<Expr> {
         let ast::Interval { value, leading_field, leading_precision, last_field, fractional_seconds_precision } =
             interval;
@@ -95,6 +111,9 @@ impl<'a> Binder<'a> {
         };
         let last_unit = last_field.as_ref().or(leading_field.as_ref()).map(unit).transpose()?;
         let precision = fractional_seconds_precision.or(*leading_precision);
+        if let Some(value) = self.lenient_interval(value, last_unit).filter(|_| precision.is_none()) {
+            return value;
+        }
         let ty = Type::Base(Base::INTERVAL, interval_modifier(last_unit, precision)?);
         let mut value = self.expr(value)?;
         // With MINUTE TO SECOND, `1:30` has no hours. A fraction says the same.

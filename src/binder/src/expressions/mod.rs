@@ -81,11 +81,13 @@ impl<'a> Binder<'a> {
                 array: false,
                 format: None,
             } => self.cast(expr, data_type),
-            E::Cast { kind: ast::CastKind::TryCast, expr, data_type, array: false, format: None }
-                if self.catalog.is_lenient() =>
-            {
-                self.try_cast(expr, data_type)
-            }
+            E::Cast {
+                kind: ast::CastKind::TryCast | ast::CastKind::SafeCast,
+                expr,
+                data_type,
+                array: false,
+                format: None,
+            } if self.catalog.is_lenient() => self.try_cast(expr, data_type),
             E::Prefixed { .. } => self.stored_value(expr),
             E::Collate { expr, collation } => self.collated(expr, collation),
             E::UnaryOp { op, expr: operand } => {
@@ -162,7 +164,8 @@ impl<'a> Binder<'a> {
 
     /// The rows of such a call would be made even if the form does not evaluate it.
     fn refuse_set_calls(&self, expr: &Expr, form: &str) -> Result<()> {
-        if reads_any(expr, &self.level.set_calls) {
+        let is_allowed = self.catalog.is_lenient() && matches!(form, "CASE" | "COALESCE" | "NVL2");
+        if !is_allowed && reads_any(expr, &self.level.set_calls) {
             return Err(unsupported(format_args!("a set-returning function in {form}")).with_hint("call it in FROM"));
         }
         Ok(())

@@ -5,7 +5,7 @@ mod polymorphism;
 mod ranking;
 mod routines;
 
-pub use lenient::is_temporal;
+pub use lenient::{is_read_from_strings, is_stored_as_text, is_temporal};
 pub use polymorphism::array_of;
 pub use routines::{ResultShape, RoutineDescription, RoutineParameter};
 
@@ -156,6 +156,10 @@ pub fn array_constructor(items: Vec<Expr>, ty: Type) -> Result<Expr> {
 impl Binder<'_> {
     pub(crate) fn operator<const N: usize>(&mut self, name: &str, operands: [Expr; N]) -> Result<Expr> {
         let mut arguments = Arguments { values: operands.into(), ..Arguments::default() };
+        let is_time = |it: &Expr| is_temporal(&it.ty) || it.ty.base() == scalar::Base::INTERVAL;
+        if name == "+" && N == 1 && self.catalog.is_lenient() && is_time(&arguments.values[0]) {
+            return Ok(arguments.values.remove(0));
+        }
         let resolved = self.choose(name, true, &mut arguments)?;
         // PostgreSQL inlines these, so that `text || integer` is immutable.
         if matches!(resolved.entry.id.as_str(), "||(text,anynonarray)" | "||(anynonarray,text)") {

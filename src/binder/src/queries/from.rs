@@ -176,6 +176,10 @@ impl<'a> Binder<'a> {
             _ => return Err(unsupported("this kind of item in FROM")),
         };
         if let Some(alias) = alias {
+            if let Some(table) = item.stored_name.as_ref().filter(|_| alias.name.value == postgres::COPIED_TABLE_ALIAS)
+            {
+                item.columns.retain(|column| !self.catalog.is_generated(table, &column.name));
+            }
             (item.name, item.stored_name) = (Some(folded(&alias.name)), None);
             rename_columns(item.columns.iter_mut().map(|column| &mut column.name), alias)?;
         }

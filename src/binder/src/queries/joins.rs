@@ -3,13 +3,14 @@
 use super::from::check_distinct_names;
 use crate::Binder;
 use crate::errors::{invalid, malformed, refuse_present, unsupported};
-use crate::relation::{Computed, JoinKind, Relation, Step};
+use crate::relation::{Computed, JoinKind, Query, Relation, Step, Subquery, SubqueryKind};
 use crate::scope::{Clause, FromItem, NamedColumn, exposed_columns, find_column, folded, idents, no_such_column};
 use model::{Result, sqlstate};
 use scalar::{Expr, Operation, Type};
 use sqlparser::ast::{self, JoinConstraint, JoinOperator};
+use std::collections::BTreeSet;
 
-fn kind_of(join: &ast::Join) -> Result<(JoinKind, &JoinConstraint)> {
+fn kind_of(join: &ast::Join, is_lenient: bool) -> Result<(JoinKind, &JoinConstraint)> {
     use JoinOperator as J;
     refuse_present([(join.global, "GLOBAL JOIN")])?;
     let (kind, constraint) = match &join.join_operator {
@@ -17,10 +18,22 @@ fn kind_of(join: &ast::Join) -> Result<(JoinKind, &JoinConstraint)> {
         J::Join(constraint) | J::Inner(constraint) => (JoinKind::Inner, constraint),
         J::Left(constraint) | J::LeftOuter(constraint) => (JoinKind::Left, constraint),
         J::Right(constraint) | J::RightOuter(constraint) => (JoinKind::Right, constraint),
+        J::LeftSemi(on) | J::LeftAnti(on) | J::RightSemi(on) | J::RightAnti(on) if is_lenient => (JoinKind::Inner, on),
         J::FullOuter(constraint) => (JoinKind::Full, constraint),
         _ => return Err(unsupported("this kind of join")),
     };
     if *constraint == JoinConstraint::None { Err(malformed("JOIN needs ON or USING")) } else { Ok((kind, constraint)) }
+}
+
+/// The side whose rows a semi or anti join returns, and whether those are the rows without a match.
+fn kept_side(operator: &JoinOperator) -> Option<(usize, bool)> {
+    Some(match operator {
+        JoinOperator::LeftSemi(_) => (0, false),
+        JoinOperator::LeftAnti(_) => (0, true),
+        JoinOperator::RightSemi(_) => (1, false),
+        JoinOperator::RightAnti(_) => (1, true),
+        _ => return None,
+    })
 }
 
 fn shared_names(constraint: &JoinConstraint, sides: &[Vec<NamedColumn>; 2]) -> Result<Vec<String>> {
@@ -62,7 +75,7 @@ impl<'a> Binder<'a> {
     }
 
     fn join(&mut self, first: &'a ast::TableFactor, earlier: &'a [ast::Join], join: &'a ast::Join) -> Result<Relation> {
-        let (kind, constraint) = kind_of(join)?;
+        let (kind, constraint) = kind_of(join, self.catalog.is_lenient())?;
         let is_left_nullable = matches!(kind, JoinKind::Right | JoinKind::Full);
         let start = self.level.items.len();
         let left = self.join_side(first, earlier, is_left_nullable)?;
@@ -84,6 +97,15 @@ impl<'a> Binder<'a> {
             })?),
             _ => (!conditions.is_empty()).then(|| Expr::predicate(Operation::And, conditions)),
         };
+        if let Some((kept, is_negated)) = kept_side(&join.join_operator) {
+            let (right_items, mut inputs) = (items.split_off(left_count), vec![left, right]);
+            let kept_items = if kept == 0 { items } else { right_items };
+            let kept_columns: Vec<_> = kept_items.iter().flat_map(|item| item.columns.iter().cloned()).collect();
+            self.level.items.extend(kept_items);
+            let (tested, rows) = (inputs.remove(1 - kept), inputs.remove(0));
+            let exists = self.exists_in(tested.filtered(condition), references, &kept_columns);
+            return Ok(rows.filtered(Some(exists.negated_if(is_negated))));
+        }
         columns.extend(sides.into_iter().flatten().filter(|column| !names.contains(&column.name)));
         self.count_nodes(columns.len())?;
         // Nothing can name an inner join any more.
@@ -91,6 +113,17 @@ impl<'a> Binder<'a> {
         self.level.items.extend(items.into_iter().map(|item| FromItem { is_joined: true, ..item }));
         self.level.items.push(FromItem::new(None, columns));
         Ok(Relation::Join { kind, left, right, condition }.then(Step::Compute(computed)))
+    }
+
+    /// Builds EXISTS over rows that were bound from the position `start` in `references` on, beside `other_side`.
+    fn exists_in(&mut self, relation: Relation, start: usize, other_side: &[NamedColumn]) -> Expr {
+        let is_other = |id| other_side.iter().any(|column| column.id == id);
+        let outer = self.references_since(start).filter(|it| it.level < self.level_number() || is_other(it.id));
+        let outer: BTreeSet<_> = outer.map(|reference| reference.id).collect();
+        let outer: Vec<Expr> = outer.into_iter().map(|id| self.column(id)).collect();
+        let query = Query { relation, outputs: Vec::new(), lockable: Default::default() };
+        self.subqueries.push(Subquery { kind: SubqueryKind::Exists, query, columns: Vec::new() });
+        Expr::predicate(Operation::Subquery(self.subqueries.len() - 1), outer)
     }
 
     fn join_side(
@@ -103,8 +136,10 @@ impl<'a> Binder<'a> {
             return self.joined(first, joins).map(Box::new);
         }
         let (start, first_lockable) = (self.level.items.len(), self.level.lockable.items.len());
-        let side =
-            self.without_recursion("the nullable side of an outer join", |binder| binder.joined(first, joins))?;
+        let side = match self.catalog.is_lenient() {
+            true => self.joined(first, joins)?,
+            false => self.without_recursion("the nullable side of an outer join", |it| it.joined(first, joins))?,
+        };
         self.level.lockable.items[first_lockable..].iter_mut().for_each(|item| item.is_nullable = true);
         let mark = self.new_column(Type::BOOL);
         self.level.items[start..].iter_mut().for_each(|item| item.mark = item.mark.or(Some(mark)));
@@ -134,6 +169,9 @@ impl<'a> Binder<'a> {
                 id
             } else {
                 let column = self.new_column(value.ty.clone());
+                if let Some(Operation::Column(source)) = value.cast_operand().map(|it| &it.operation) {
+                    self.merged_casts.insert(column, (*source, value.clone()));
+                }
                 merged.computed.push(Computed { column, value });
                 column
             };

@@ -95,6 +95,16 @@ pub struct SqlRuntime {
 
 static SQL: OnceLock<SqlRuntime> = OnceLock::new();
 
+fn new_engine(pool_bytes: usize) -> Engine {
+    Engine::new(pool_bytes).with_planner(Arc::new(sql_planner::BinderPlanner::FOR_THE_PORT))
+}
+
+/// An engine that describes queries, and runs none.
+fn planning_engine() -> &'static EngineWithLimits {
+    static ENGINE: OnceLock<EngineWithLimits> = OnceLock::new();
+    ENGINE.get_or_init(|| sql::bridge::only_for_planning(new_engine(0)))
+}
+
 impl SqlRuntime {
     /// Returns this instance's query engine and executor, creating them on first use.
     ///
@@ -106,11 +116,7 @@ impl SqlRuntime {
         }
         let spill_folder = spill::folder(&restart::data_folder()?, node.config.sql_spill_bytes_max);
         Ok(SQL.get_or_init(|| {
-            let engine = Engine::new(POOL_BYTES).with_spill_folder(spill_folder);
-            let engine = Arc::new(match crate::host::failpoint::uses_binder() {
-                true => engine.with_planner(Arc::new(sql_planner::BinderPlanner::FOR_THE_PORT)),
-                false => engine,
-            });
+            let engine = Arc::new(new_engine(POOL_BYTES).with_spill_folder(spill_folder));
             let bounds = Arc::new(QueryLimits::new(0, 0, 0));
             apply_limits(&bounds, &node.state());
             let queries = EngineWithLimits { engine: Arc::clone(&engine), limits: Arc::clone(&bounds) };

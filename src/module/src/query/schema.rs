@@ -26,7 +26,6 @@ use pgcatalog::relations::{self, Relation};
 use pgcatalog::{Cache, Catalog, VerifierPrinter, sequences};
 use postgres::session::ClientSession;
 use postgres::variables::{TypedVariables, split_names};
-use sql::bridge::planning_engine;
 use sql::cluster::{BucketRange, OwnedRange, PathOverrides, Schema, SystemColumns, SystemRows, TypeInference};
 use sql::front::definitions::Definitions;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -109,7 +108,7 @@ impl CatalogSchema {
     fn open_catalog(&self, cache: &Cache) -> Catalog {
         // All callers share the descriptions of views, so these must not depend on the role or the protocol.
         let (path, shared) = (self.search_path(), Self { snapshot: None, ..self.visible_to(None, None) });
-        let definitions = Definitions::new(planning_engine(), Arc::new(shared)).with_search_path(path.clone());
+        let definitions = Definitions::new(super::planning_engine(), Arc::new(shared)).with_search_path(path.clone());
         let catalog = Catalog::new(cache, &self.state, &self.rows, self.caller(), Box::new(definitions));
         catalog.with_search_path(path).with_verifiers(self.verifier_printer())
     }
@@ -524,7 +523,7 @@ impl Schema for CatalogSchema {
     }
 
     fn type_inference(&self) -> Option<Box<dyn TypeInference>> {
-        Some(Box::new(Definitions::new(planning_engine(), Arc::new(self.clone()))))
+        Some(Box::new(Definitions::new(super::planning_engine(), Arc::new(self.clone()))))
     }
 
     fn has_routines(&self) -> bool {
@@ -565,7 +564,7 @@ impl Schema for CatalogSchema {
     }
 
     fn uses_binder(&self) -> bool {
-        self.client.is_some() && crate::host::failpoint::uses_binder()
+        self.client.is_some() && self.state.format >= catalog::op::FORMAT_WITH_BINDER
     }
 
     fn row_count(&self, table: TableId) -> Option<u64> {

@@ -36,8 +36,8 @@ fn cached_fragment(id: u128, encoded: Option<&[u8]>) -> Result<Option<Arc<Fragme
     // A fragment names the versions of its tables, so the cache needs no version of its own.
     let cached = FRAGMENTS.with_borrow_mut(|cache| cache.get(&id, 0).cloned());
     let (None, Some(encoded)) = (&cached, encoded) else { return Ok(cached) };
-    let planner = crate::host::failpoint::uses_binder().then_some(sql_planner::BinderPlanner::FOR_THE_PORT);
-    let fragment = Arc::new(sql::engine::decode_light_fragment(encoded, planner.as_ref().map(|it| it as _))?);
+    let planner = sql_planner::BinderPlanner::FOR_THE_PORT;
+    let fragment = Arc::new(sql::engine::decode_light_fragment(encoded, Some(&planner))?);
     let bytes = Fragment::size_bytes(encoded.len());
     FRAGMENTS.with_borrow_mut(|cache| cache.insert_sized(&id, 0, Arc::clone(&fragment), bytes));
     Ok(Some(fragment))

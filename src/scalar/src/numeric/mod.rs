@@ -139,7 +139,8 @@ impl Finite {
     fn checked(self) -> Result<Numeric> {
         const SHORT_BITS_MAX: u64 = 4_096;
         if self.unscaled.bits() > SHORT_BITS_MAX {
-            model::budget::check()?;
+            // A product of two such numbers takes a step for each pair of their words.
+            model::budget::check_after((self.unscaled.bits() as usize / 128).pow(2))?;
         }
         // A digit takes more than three bits, and bits are cheaper to count.
         if self.unscaled.bits() / 3 >= WHOLE_DIGITS_MAX.into() && self.exponent() >= Some(WHOLE_DIGITS_MAX as i32) {

@@ -49,8 +49,9 @@ pub(crate) fn signed(exponent: i32) -> String {
 /// point.
 pub(crate) fn rounded(digits: &str, scale: usize, shift: usize, fraction: usize) -> String {
     let (dropped, missing) = (scale.saturating_sub(shift + fraction), (shift + fraction).saturating_sub(scale));
+    // `format!` panics at a width above 65,535.
     let width = dropped + fraction + 1;
-    let digits = format!("{digits:0>width$}{}", "0".repeat(missing));
+    let digits = ["0".repeat(width.saturating_sub(digits.len())).as_str(), digits, &"0".repeat(missing)].concat();
     let (kept, dropped) = digits.split_at(digits.len() - dropped);
     let kept = match dropped.starts_with(|digit| digit >= '5') {
         true => increment(kept),

@@ -23,6 +23,8 @@ use datafusion::physical_plan::union::UnionExec;
 
 /// The number of groups for each row of an aggregate's input, unless statistics tell.
 const GROUPS_PER_ROW: f64 = 0.25;
+/// The same for a set operation, each of whose two sides has mostly distinct rows.
+const GROUPS_PER_UNITED_ROW: f64 = 0.5;
 /// The rows that are added to a join which is estimated to have one.
 const JOIN_MARGIN: f64 = 100.0;
 const VALUE_BYTES: f64 = 16.0;
@@ -163,8 +165,14 @@ fn estimate_groups(aggregate: &AggregateExec, input: Estimate, broadcasts: Broad
     let distinct = keys.map(|(key, _)| column_source(&**aggregate.input(), &**key, broadcasts)?.distinct());
     match distinct.product::<Option<f64>>() {
         Some(groups) => input.at_most(Estimate::exactly(groups)),
+        None if is_union(&**aggregate.input()) => input.times(Estimate::exactly(GROUPS_PER_UNITED_ROW)),
         None => input.times(Estimate::exactly(GROUPS_PER_ROW)),
     }
+}
+
+fn is_union(plan: &dyn ExecutionPlan) -> bool {
+    plan.is::<UnionExec>()
+        || matches!(plan.children()[..], [only] if only.schema() == plan.schema() && is_union(&**only))
 }
 
 /// The sources of two columns that a join compares.

@@ -115,12 +115,11 @@ fn column_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
     expr.downcast_ref::<Column>().map(Column::index)
 }
 
-/// Returns the column that an expression refers to, looking through a value-preserving cast.
+/// Returns the column that an expression refers to, looking through value-preserving casts.
 pub(super) fn exact_column_of(expr: &Arc<dyn PhysicalExpr>, input: &dyn ExecutionPlan) -> Option<usize> {
     let Some(cast) = expr.downcast_ref::<CastExpr>() else { return column_of(expr) };
-    let at = column_of(cast.expr())?;
-    let schema = input.schema();
-    keeps_values(schema.fields().get(at)?.data_type(), cast.cast_type()).then_some(at)
+    let at = exact_column_of(cast.expr(), input)?;
+    keeps_values(&cast.expr().data_type(&input.schema()).ok()?, cast.cast_type()).then_some(at)
 }
 
 /// Whether a cast preserves every number. Whether the two types hash alike is checked separately, on the key types.

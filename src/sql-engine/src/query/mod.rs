@@ -361,8 +361,11 @@ impl Engine {
             let (logical, _domains) = self.decorrelate(&running, &logical).await?;
             let plan = self.physical_plan(&running, &logical, DistributionOptions { allow_broadcast: true }).await?;
             let plan = lookups::enable_lookups_for_explain(plan, &running.site).map_err(from_datafusion_error)?;
-            let lines =
-                if running.has_hidden_values() { explain::redacted_lines(&plan) } else { explain::plan_lines(&plan) };
+            let planner = self.session.planner_for(&*running.site.schema);
+            let lines = match running.has_hidden_values() {
+                true => explain::redacted_lines(&plan),
+                false => explain::with_printed_kernels(explain::plan_lines(&plan), &plan, planner),
+            };
             Ok([lines, running.describe_light_rows()].concat())
         };
         with_budget(&input, explain).await
@@ -377,7 +380,8 @@ impl Engine {
             let (output, plan) = self.run(&mut running, &input).await?;
             let memory_bytes = running.peak_memory_bytes.load(Ordering::Relaxed);
             let mut lines = vec![explain::analyze_summary_line(output.row_count(), began.elapsed(), memory_bytes)];
-            let analyzed = explain::analyzed_lines(&plan);
+            let planner = self.session.planner_for(&*running.site.schema);
+            let analyzed = explain::with_printed_kernels(explain::analyzed_lines(&plan), &plan, planner);
             let is_redacted =
                 running.has_hidden_values() || explain::may_quote_rows(&analyzed) && running.has_hidden_tables();
             lines.extend(if is_redacted { explain::redacted_lines(&plan) } else { analyzed });

@@ -1,12 +1,10 @@
 //! The values of variables and expressions: scalars with their types, and records.
 
+use crate::plain_numeric::PLAIN_NUMERIC;
 use crate::statement::DeclaredType;
 use model::types::{DECIMAL_PRECISION_MAX, TypeSpelling};
 use model::{Code, ColumnType, Error, Result, Table, Value, sqlstate};
 use std::sync::Arc;
-
-/// The column type of NUMERIC without a precision.
-pub const PLAIN_NUMERIC: ColumnType = ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, scale: 10 };
 
 /// The type of a NUMERIC that a typed tree has computed. It has its own scale, and is text if no decimal holds it. Only
 /// variables have this type: `values::narrowed` converts it for all other places.

@@ -4,8 +4,8 @@ use crate::ddl::function_calls;
 use crate::ddl::new_column::FillInputs;
 use crate::parse::ddl::check_text;
 use crate::program::{
-    AllowedSteps, ExprContext, Scope, columns_of, compile_for_column, compile_with_cast, is_assignable, rules_of,
-    type_class_of,
+    AllowedSteps, ExprContext, Scope, ScopeColumn, columns_of, compile_for_column, compile_with_cast, is_assignable,
+    rules_of, type_class_of,
 };
 use crate::statement::DeclaredType;
 use model::conversion::convert;
@@ -133,8 +133,8 @@ fn condition_of(check: &Check, table: &Table) -> Result<Option<Expr>> {
 
 /// Returns the table's columns with the positions and types that they had in `original`, before this statement's type
 /// conversions. Rows keep the old values there until the schema change is committed.
-fn original_columns(table: &Table, original: &Table) -> Vec<(String, usize, ColumnType)> {
-    let unconverted = |(name, mut at, _): (String, usize, ColumnType)| {
+fn original_columns(table: &Table, original: &Table) -> Vec<ScopeColumn> {
+    let unconverted = |ScopeColumn { name, position: mut at, .. }| {
         // A new column with a volatile default is derived too, but not from an earlier column.
         while at >= original.columns.len()
             && table.rewrites.derived.contains_key(&at)
@@ -142,7 +142,7 @@ fn original_columns(table: &Table, original: &Table) -> Vec<(String, usize, Colu
         {
             at = table.rewrites.source_column(at);
         }
-        (name, at, table.columns[at].ty)
+        ScopeColumn { name, ..ScopeColumn::of(table, at) }
     };
     columns_of(table).into_iter().map(unconverted).collect()
 }

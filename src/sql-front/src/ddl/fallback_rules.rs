@@ -7,10 +7,15 @@ use sql_cluster::rules::Rules;
 use sql_cluster::{Cluster, Schema, expression};
 
 pub(super) fn warn(change: &SchemaChange, schema: &dyn Schema, cluster: &dyn Cluster) {
-    let own = Rules::of_definition(schema).recorded;
+    // The binder leaves some calls to queries. The earlier rules of the same protocol then are no cause for a warning.
+    let own = Rules::new(Rules::of_definition(schema).recorded);
     for program in change.parts().iter().flat_map(programs_of) {
-        let Some(sql) = program.sql_step().filter(|sql| sql.rules() != own) else { continue };
-        let Err(refusal) = expression::plan(sql.text(), sql.inputs(), Rules::new(own)) else { continue };
+        let Some(sql) =
+            program.sql_step().filter(|sql| Rules::new(sql.rules()).without_binder() != own.without_binder())
+        else {
+            continue;
+        };
+        let Err(refusal) = expression::plan(sql.text(), sql.inputs(), own) else { continue };
         let rules = if sql.rules().is_some() { "another protocol" } else { "an earlier release" };
         let message = format!(
             "\"{}\" computes by the rules of {rules}, since a query rejects it: {}",

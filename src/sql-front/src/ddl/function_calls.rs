@@ -13,7 +13,7 @@ use crate::expand::{cast_calls, overloads};
 use crate::parse::ddl::check_text;
 use crate::parse::ddl::column::compile_default;
 use crate::program::user_calls::{parse_if_calling, qualify_user_calls, with_inlined_form};
-use crate::program::{AllowedSteps, columns_of};
+use crate::program::{AllowedSteps, ScopeColumn, columns_of};
 use crate::statement::DefaultDraft;
 use model::{
     Code, Column, ColumnType, CompiledExpression, Error, Generated, PrivilegeTarget, RequiredRights, Result, Rights,
@@ -91,7 +91,7 @@ impl ChosenCalls {
 /// Builds an item of FROM with the columns of a table, which need not be in the catalog yet.
 fn typed_row(table: &Table, schema: &dyn Schema) -> Result<TableWithJoins> {
     let mut items = Vec::new();
-    for (name, _, ty) in columns_of(table) {
+    for ScopeColumn { name, ty, .. } in columns_of(table) {
         let expr = function::cast(literal::expression(&Value::Null), ty)?;
         items.push(SelectItem::ExprWithAlias { expr, alias: parts::quoted(&name) });
     }

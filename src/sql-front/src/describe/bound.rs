@@ -29,8 +29,12 @@ const PLAN_COLUMN: &str = "QUERY PLAN";
 /// The number of values that one query binds.
 const CHUNK_VALUES: usize = 1_000;
 /// The errors that other types of the parameters may avoid.
-const TYPE_ERRORS: [&str; 3] =
-    [sqlstate::UNDEFINED_FUNCTION, sqlstate::AMBIGUOUS_FUNCTION, sqlstate::DATATYPE_MISMATCH];
+const TYPE_ERRORS: [&str; 4] = [
+    sqlstate::UNDEFINED_FUNCTION,
+    sqlstate::AMBIGUOUS_FUNCTION,
+    sqlstate::DATATYPE_MISMATCH,
+    binder::AMBIGUOUS_PARAMETER,
+];
 
 /// None for a statement that returns no rows.
 type Fields = Option<Vec<Field>>;
@@ -53,6 +57,7 @@ pub(super) fn describe(
     parameters.extend((count..given.len()).map(declared));
     parameters.iter_mut().filter(|ty| **ty == Type::UNKNOWN).for_each(|ty| *ty = Type::TEXT);
     let typed_text = typed_text(text, &parsed.statement, &parameters[..count], schema)?;
+    parameters.iter_mut().filter(|ty| **ty == Type::UNSPECIFIED).for_each(|ty| *ty = Type::TEXT);
     // The client sends a value in the format of the type that it has declared.
     for (at, ty) in parameters.iter_mut().enumerate().filter(|(at, _)| declared(*at) != Type::UNKNOWN) {
         *ty = declared(at);
@@ -85,7 +90,7 @@ pub(super) fn parameter_types(
 struct Describer<'a> {
     engine: &'a dyn QueryEngine,
     names: NameResolver<'a>,
-    /// `Type::UNKNOWN` for those that no part has given a type yet.
+    /// See `Planner::describe`.
     parameters: Vec<Type>,
 }
 
@@ -130,7 +135,7 @@ fn mark_inserted_parameters(query: &mut Query, types: &[DataType]) {
 
 impl Describer<'_> {
     /// Also accepts two uses of parameters that PostgreSQL refuses, and that picodata has always run: a declared string
-    /// in place of another type, as JDBC sends it, and a parameter without a type in a call such as `to_json($1)`.
+    /// in place of another type, as JDBC sends it, and one parameter in places of different types.
     fn lenient_statement(&mut self, statement: &Statement) -> Result<Fields> {
         let declared = self.parameters.clone();
         let error = match self.statement(statement) {
@@ -138,8 +143,8 @@ impl Describer<'_> {
             described => return described,
         };
         let without_strings = |ty: &Type| if matches!(*ty, Type::TEXT | Type::VARCHAR) { Type::UNKNOWN } else { *ty };
-        let with_texts = |ty: &Type| if *ty == Type::UNKNOWN { Type::TEXT } else { *ty };
-        let attempts = [declared.iter().map(without_strings).collect(), declared.iter().map(with_texts).collect()];
+        let as_literals = |ty: &Type| if without_strings(ty) == Type::UNKNOWN { Type::UNSPECIFIED } else { *ty };
+        let attempts = [declared.iter().map(without_strings).collect(), declared.iter().map(as_literals).collect()];
         for parameters in attempts.into_iter().filter(|attempt: &Vec<Type>| *attempt != declared) {
             self.parameters = parameters;
             if let Ok(fields) = self.statement(statement) {

@@ -21,6 +21,7 @@ mod queries;
 mod rules;
 mod statement;
 
+use crate::expand::views::for_binder::restore_for_binder;
 use crate::expand::{nextval, overloads};
 use crate::parse::Parsed;
 use crate::prepared::{NormalizedText, literal_locations};
@@ -122,9 +123,12 @@ pub(super) fn argument_types(
 pub(super) fn placeholder_types(
     engine: &dyn QueryEngine,
     schema: &Arc<dyn Schema>,
-    query: Query,
+    mut query: Query,
     count: usize,
 ) -> Result<Vec<Option<Type>>> {
+    if schema.uses_binder() {
+        restore_for_binder(&mut query, &**schema)?;
+    }
     parameter_types(engine, schema, &Statement::Query(Box::new(query)), &vec![rules::UNTYPED; count])
 }
 

@@ -231,7 +231,7 @@ impl Compiler<'_> {
             Expr::Value(_) => return self.scope.variables.get(variable_of_placeholder(expr)?).copied(),
             _ => return None,
         };
-        self.scope.columns.iter().find(|(column, ..)| *column == name).map(|(_, _, ty)| *ty)
+        self.scope.columns.iter().find(|it| it.name == name).map(|it| it.ty)
     }
 
     fn expect_class(&mut self, expr: &Expr, wanted: TypeClass) -> Result<()> {

@@ -1,16 +1,23 @@
 //! Compiles the expressions of table definitions and procedures to a `model::program`.
 //!
-//! `sql` leaves the expression to the query engine, and records the rules by which that plans it: see `model::rules`.
+//! `sql` leaves the expression to the query engine or to the binder (`bound`), and records the rules by which they plan
+//! it: see `model::rules`. `portable` finds those that mean the same to both.
+//!
 //! `basic` is the compiler of formats 1 to 7. It is used while the cluster has such a format, and for expressions that
 //! only it accepts, such as those that are nested too deeply for the light executor: procedures are stored as text, and
 //! must keep compiling.
 
 mod basic;
+mod bound;
+mod portable;
 mod sql;
 pub(super) mod times;
 pub(super) mod user_calls;
 
+pub use bound::BoundExpression;
+
 use model::program::{STEPS_MAX, Step};
+use model::types::TypeSpelling;
 use model::{Code, ColumnType, CompiledExpression, Error, Result, Table};
 use sql_cluster::Schema;
 use sql_cluster::expression::reads_time_zone;
@@ -29,12 +36,28 @@ use zones::TimeZone;
 pub(super) struct Scope<'a> {
     /// The table name that may qualify column names, as in `t.a`.
     pub table: &'a str,
-    /// Name, position and type of each column that may be named; none in a default.
-    pub columns: &'a [(String, usize, ColumnType)],
+    /// None in a default.
+    pub columns: &'a [ScopeColumn],
     /// The types of the procedure variables that `$1`, `$2`, ... stand for; `$1` is at index 0.
     pub variables: &'a [ColumnType],
     pub context: ExprContext,
     pub form: AllowedSteps,
+}
+
+/// A column that an expression may name.
+#[derive(Clone)]
+pub(crate) struct ScopeColumn {
+    pub name: String,
+    pub position: usize,
+    pub ty: ColumnType,
+    pub spelling: Option<TypeSpelling>,
+}
+
+impl ScopeColumn {
+    pub fn of(table: &Table, position: usize) -> Self {
+        let column = &table.columns[position];
+        Self { name: column.name.clone(), position, ty: column.ty, spelling: column.spelling }
+    }
 }
 
 /// The steps that a program may have.
@@ -82,7 +105,7 @@ impl Scope<'_> {
 
     /// The position and the type of a column.
     fn column(&self, name: &str) -> Result<(usize, ColumnType)> {
-        let Some((_, position, ty)) = self.columns.iter().find(|(column, ..)| column == name) else {
+        let Some(ScopeColumn { position, ty, .. }) = self.columns.iter().find(|column| column.name == name) else {
             return Err(match self.context {
                 ExprContext::Default => {
                     Error::new(Code::Unsupported, format!("a default cannot read column \"{name}\""))
@@ -116,8 +139,8 @@ impl Scope<'_> {
 }
 
 /// The visible columns of a table, in the form that `Scope` needs.
-pub(super) fn columns_of(table: &Table) -> Vec<(String, usize, ColumnType)> {
-    table.visible_positions().map(|at| (table.columns[at].name.clone(), at, table.columns[at].ty)).collect()
+pub(super) fn columns_of(table: &Table) -> Vec<ScopeColumn> {
+    table.visible_positions().map(|at| ScopeColumn::of(table, at)).collect()
 }
 
 /// The context in which an expression is used.

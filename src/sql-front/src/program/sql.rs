@@ -5,23 +5,25 @@
 
 use super::user_calls::{column_inputs, inlined_form, written_form};
 use super::{ExprContext, Scope, check_size, variable_of_placeholder};
+use crate::plain_numeric::PLAIN_NUMERIC;
 use model::expression::SqlExpression;
 use model::program::Step;
 use model::temporal::MICROS_PER_DAY;
+use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Result, Value, text};
 use sql_cluster::expression;
 use sql_cluster::rules::Rules;
-use sql_syntax::call::{AS_NUMERIC, TRIM_PADDING};
+use sql_syntax::call::{AS_NUMERIC, TRIM_PADDING, builtin_call};
 use sql_syntax::extension_calls::{self, ExtensionCall, function_name_in_public_schema};
 use sql_syntax::fold_case;
 use sql_syntax::functions::is_callable_by_users;
 use sql_syntax::jsonb::needs_jsonb;
 use sql_syntax::printing::to_sql;
-use sql_syntax::types::column_type_among;
+use sql_syntax::types::{column_type_among, data_type_of};
 use sql_syntax::walk::{self, RewritingVisitor};
 use sqlparser::ast::{
-    self, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArguments, Ident, ObjectNamePart, Query,
-    ValueWithSpan,
+    self, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
+    ObjectNamePart, Query, ValueWithSpan,
 };
 use zones::TimeZone;
 
@@ -57,7 +59,7 @@ pub(super) fn compile_by_rules(
     let inputs = if inlined.is_some() { column_inputs(written, scope)? } else { Vec::new() };
     let (written_count, is_expanded) = (inputs.len(), inlined.is_some() || scope.context == ExprContext::Procedure);
     let mut bound = inlined.unwrap_or(expr).clone();
-    let mut binder = Binder { scope, is_expanded, inputs, node_count: 0, target, named_types: Vec::new() };
+    let mut binder = Binder { scope, rules, is_expanded, inputs, node_count: 0, target, named_types: Vec::new() };
     if !is_expanded {
         walk::change(&mut bound, &mut ExtensionLowering).map_err(explained)?;
     }
@@ -68,6 +70,9 @@ pub(super) fn compile_by_rules(
     let (mut steps, mut types): (Vec<Step>, Vec<ColumnType>) = binder.inputs.into_iter().unzip();
     if let (Expr::Identifier(_), [ty]) = (&bound, &types[..]) {
         return Ok((steps, Some(*ty)));
+    }
+    if rules.uses_binder() {
+        spell_input_types(&mut bound, &steps, &types, scope)?;
     }
     // An expression is planned without the catalog, and knows only the types of its inputs: see also
     // `SqlExpression::uses_jsonb`.
@@ -89,10 +94,57 @@ pub(super) fn compile_by_rules(
     // A default that varies is computed for each statement, in the zone of its session.
     let varies = steps.iter().any(|step| matches!(step, Step::Now | Step::Random | Step::NewUuid));
     let zone = if is_stored && !varies { zone_to_record(&text, &types, rules) } else { None };
-    let (sql, ty) =
-        (SqlExpression::new(text, types, rules.recorded, zone.map(|it| it.to_string())), planned.result_type());
+    let sql = SqlExpression::new(text, types, rules.recorded, zone.map(|it| it.to_string()));
+    let ty = planned.result_type();
     steps.push(Step::Sql(Box::new(if is_stored { sql } else { sql.with_evaluator(planned) })));
     Ok((steps, ty))
+}
+
+/// Casts the inputs whose stored types would mean other types to the binder than their columns have in a query.
+fn spell_input_types(expr: &mut Expr, steps: &[Step], types: &[ColumnType], scope: Scope<'_>) -> Result<()> {
+    struct Casts(Vec<(String, DataType)>);
+    impl RewritingVisitor for Casts {
+        fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            if let Expr::Identifier(name) = &*expr
+                && let Some((_, ty)) = self.0.iter().find(|(input, _)| *input == name.value)
+            {
+                *expr = cast(expr.clone(), ty.clone());
+            }
+            Ok(())
+        }
+    }
+    // VARCHAR and TEXT differ only beside CHAR. Elsewhere a change from one to the other leaves the steps as they are.
+    let has_char = types.iter().any(|ty| matches!(ty.scalar(), ColumnType::Char { .. }))
+        || ["AS CHAR", "::CHAR", "BPCHAR"].iter().any(|cast| expr.to_string().to_uppercase().contains(cast));
+    let mut casts = Casts(Vec::new());
+    for (at, step) in steps.iter().enumerate() {
+        let Some(column) = scope.columns.iter().find(|it| *step == Step::Column(it.position)) else { continue };
+        let ty = match (column.ty, column.spelling) {
+            (ColumnType::Varchar { .. }, _) | (ColumnType::Text, Some(TypeSpelling::Varchar)) if has_char => {
+                DataType::Varchar(None)
+            }
+            (ColumnType::Json, Some(TypeSpelling::Jsonb)) => DataType::JSONB,
+            (ty, None) if ty.scalar() == PLAIN_NUMERIC => data_type_of(ty)?,
+            _ => continue,
+        };
+        casts.0.push((SqlExpression::input_name(at), ty));
+    }
+    walk::change(expr, &mut casts)
+}
+
+fn cast(value: Expr, data_type: DataType) -> Expr {
+    Expr::Cast { kind: CastKind::Cast, expr: Box::new(value), data_type, array: false, format: None }
+}
+
+/// The standard SQL for the engine's own calls, with which an inlined function converts its arguments.
+fn standard_form(call: &Function) -> Option<Expr> {
+    let FunctionArguments::List(list) = &call.args else { return None };
+    let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = list.args.first()? else { return None };
+    match fold_case(call.name.0.last()?.as_ident()?).text.as_str() {
+        AS_NUMERIC => Some(cast(value.clone(), DataType::Numeric(ast::ExactNumberInfo::None))),
+        TRIM_PADDING => Some(builtin_call("rtrim", [value.clone()])),
+        _ => None,
+    }
 }
 
 /// The session's time zone, if it affects the expression.
@@ -102,7 +154,7 @@ fn zone_to_record(text: &str, inputs: &[ColumnType], rules: Rules) -> Option<Tim
     // The zones of `reads_time_zone` are a whole day apart, so a constant has the same time of day in both.
     let differs_at = |hours: i64| {
         let other = expression::plan(text, inputs, rules.in_zone(TimeZone::Fixed(hours * MICROS_PER_DAY / 24)));
-        other.is_ok_and(|other| other.lowered() != own.lowered())
+        other.is_ok_and(|other| other.plan() != own.plan())
     };
     (expression::reads_time_zone(text, inputs, rules) || differs_at(12) || differs_at(1)).then_some(zone)
 }
@@ -128,6 +180,7 @@ impl RewritingVisitor for ExtensionLowering {
 /// Replaces the inputs of an expression with their names, and rejects what a query needs a catalog for.
 struct Binder<'a> {
     scope: Scope<'a>,
+    rules: Rules,
     /// Whether the calls of users' functions and of extensions have been expanded with the help of the schema.
     is_expanded: bool,
     /// The step that pushes each input, and its type, in the order of their first occurrence.
@@ -146,6 +199,14 @@ impl Binder<'_> {
     /// Returns the input that a call stands for, if any.
     fn call(&self, function: &Function) -> Result<Option<(Step, ColumnType)>> {
         let not_built_in = || unsupported(format!("{} is not a built-in function", function.name));
+        // The manual of the engine's functions lacks these, so they look like those of users, which are inlined by now.
+        let is_unlisted =
+            |name: &str| !is_callable_by_users(name) && scalar::builtins().by_name(name).any(|it| it.body.is_some());
+        if self.rules.uses_binder()
+            && function_name_in_public_schema(&function.name).is_some_and(|(name, _)| is_unlisted(&name))
+        {
+            return Ok(None);
+        }
         let [ObjectNamePart::Identifier(name)] = &function.name.0[..] else { return Err(not_built_in()) };
         let is_plain = function.filter.is_none()
             && function.over.is_none()
@@ -185,7 +246,7 @@ impl Binder<'_> {
         }
         let Expr::Cast { data_type, .. } = expr else { return None };
         let known =
-            self.scope.columns.iter().map(|(.., ty)| ty).chain(self.scope.variables).copied().chain(self.target);
+            self.scope.columns.iter().map(|column| &column.ty).chain(self.scope.variables).copied().chain(self.target);
         let ty = column_type_among(data_type, known).ok()?.scalar();
         ty.is_canonical_text().then_some(ty)
     }
@@ -217,8 +278,7 @@ impl Binder<'_> {
         }
         for operand in operands {
             if variable_of_placeholder(operand).is_some() && self.type_of(operand).is_some_and(text::is_text) {
-                let (kind, expr) = (CastKind::Cast, Box::new(operand.clone()));
-                *operand = Expr::Cast { kind, expr, data_type: DataType::Uuid, array: false, format: None };
+                *operand = cast(operand.clone(), DataType::Uuid);
             }
         }
     }
@@ -248,7 +308,12 @@ impl RewritingVisitor for Binder<'_> {
                 .ok_or_else(|| unsupported("it has a parameter"))?,
             Expr::Function(function) => match self.call(function)? {
                 Some(input) => input,
-                None => return Ok(()),
+                None => {
+                    if let Some(standard) = standard_form(function).filter(|_| self.rules.uses_binder()) {
+                        *expr = standard;
+                    }
+                    return Ok(());
+                }
             },
             _ => return Ok(()),
         };

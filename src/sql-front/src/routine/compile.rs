@@ -7,7 +7,8 @@ use crate::expand::function;
 use crate::names::{NameResolver, Relation};
 use crate::parse::template::select_expression;
 use crate::program::{
-    ExprContext, Scope, TypeClass, check_casts, compile, compile_condition, is_assignable, with_assignment_cast,
+    ExprContext, Scope, ScopeColumn, TypeClass, check_casts, compile, compile_condition, is_assignable,
+    with_assignment_cast,
 };
 use crate::rights;
 use crate::routine::script::{Action, FIRST_COLUMN_POSITION, KeyLookup, RowDestination, Script, Step, TargetTable};
@@ -79,7 +80,7 @@ struct Frame<'a> {
 struct Row {
     target: TargetTable,
     qualifier: String,
-    columns: Vec<(String, usize, ColumnType)>,
+    columns: Vec<ScopeColumn>,
 }
 
 /// Whether a literal is a date or a time that a script cannot read, but the PostgreSQL port may.
@@ -393,7 +394,7 @@ impl<'a> Compiler<'a> {
         let found = self.table(table)?;
         let columns = found
             .visible_positions()
-            .map(|at| (found.columns[at].name.clone(), FIRST_COLUMN_POSITION + at, found.columns[at].ty))
+            .map(|at| ScopeColumn { position: FIRST_COLUMN_POSITION + at, ..ScopeColumn::of(&found, at) })
             .collect();
         Ok(Row { target: self.target(found)?, qualifier: alias.unwrap_or(table).text.clone(), columns })
     }
@@ -603,7 +604,7 @@ impl<'a> Compiler<'a> {
                     items.push(self.assigned(expr, targets.get(items.len()).copied(), row.as_ref(), frame)?);
                 }
                 (SelectItem::Wildcard(_), Some(row)) => {
-                    for (name, at, ty) in &row.columns {
+                    for ScopeColumn { name, position: at, ty, .. } in &row.columns {
                         let to = targets.get(items.len()).copied();
                         items.push(match ty {
                             ColumnType::Real => self.assigned(&Expr::Identifier(quoted(name)), to, Some(row), frame)?,
@@ -669,7 +670,7 @@ impl Row {
             },
             _ => return None,
         };
-        self.columns.iter().find(|(known, ..)| *known == name).map(|(_, at, _)| *at)
+        self.columns.iter().find(|column| column.name == name).map(|column| column.position)
     }
 }
 

@@ -7,9 +7,10 @@ use super::compiled::{Variants, new_statement_id};
 use super::embedded_json;
 use super::operands::input_type;
 use super::typed_tree::TypedTree;
-use super::values::{PADDED_SCALE, narrowed, record_json, record_text};
+use super::values::{narrowed, record_json, record_text};
 use crate::body::datum::{Datum, Record, Scalar};
 use crate::expand::variables::{Environment, Input, Measure, RecordView};
+use crate::plain_numeric::PADDED_SCALE;
 use crate::program::{AllowedSteps, compile_over_variables, plan_over_variables, variable_of_placeholder};
 use crate::statement::Statement;
 use light::expr::Operator;
@@ -18,6 +19,7 @@ use model::{ColumnType, CompiledExpression, Error, Result, Value};
 use postgres::dialect::Dialect;
 use postgres::values::Style;
 use sql_cluster::expression;
+use sql_cluster::expression::Plan;
 use sql_cluster::rules::Rules;
 use sql_syntax::parts::select;
 use sql_syntax::time_zone::defer_instant_literal;
@@ -201,14 +203,15 @@ impl Native {
     fn of(steps: &[Step], rules: Rules) -> Option<Self> {
         let [Step::Constant(Value::Null), operands @ .., Step::Sql(sql)] = steps else { return None };
         let planned = expression::plan(sql.text(), sql.inputs(), rules).ok()?;
+        let Plan::Light(lowered) = planned.plan() else { return None };
         let is_converted = |ty: ColumnType| matches!(ty, ColumnType::Uuid | ColumnType::Char { .. });
         let is_native = sql.rules() == rules.recorded
             && !sql.uses_jsonb()
             && !sql.inputs().iter().copied().chain(planned.result_type()).any(is_converted)
-            && !planned.lowered().contains(&|part| matches!(part, light::Expr::Call(..)));
+            && !lowered.contains(&|part| matches!(part, light::Expr::Call(..)));
         let inputs = operands.iter().map(|step| if let Step::Column(at) = step { Some(*at) } else { None });
         let inputs = inputs.collect::<Option<_>>().filter(|_| is_native)?;
-        Some(Self { expr: planned.lowered().clone(), inputs })
+        Some(Self { expr: lowered.clone(), inputs })
     }
 }
 

@@ -98,14 +98,24 @@ impl Procedure {
         Procedure { routine, compiled, basic: None, script: None, transaction: None, is_single: false, writes_in_steps }
     }
 
-    /// The rules by which the interpreter computes for the caller: those of its queries, unless the routine is old.
+    /// The rules by which the interpreter computes for the caller: those of its queries, unless the routine has
+    /// earlier ones.
     pub(super) fn rules_for(&self, schema: &dyn Schema) -> Rules {
-        if self.routine.rules.is_some_and(SqlRules::has_format_17) { Rules::of_query(schema) } else { Rules::old() }
+        match self.routine.rules {
+            Some(rules) if rules.uses_binder() => Rules::of_query(schema),
+            Some(rules) if rules.has_format_17() => Rules::of_query(schema).without_binder(),
+            _ => Rules::old(),
+        }
     }
 
     /// The script, if it gives the caller the same results as the interpreter.
     pub(super) fn script_for(&self, schema: &dyn Schema) -> Option<&Script> {
-        self.script.as_ref().filter(|script| script.follows(Rules::of_query(schema)))
+        let rules = if self.routine.rules.is_some_and(SqlRules::uses_binder) {
+            Rules::of_query(schema)
+        } else {
+            Rules::of_query(schema).without_binder()
+        };
+        self.script.as_ref().filter(|script| script.follows(rules))
     }
 
     /// Whether the body is interpreted and writes, so that the interpreter must begin a transaction.

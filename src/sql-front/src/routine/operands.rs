@@ -9,8 +9,9 @@
 
 use super::formula::{read_input, stored_value};
 use super::values::{as_column, settle};
-use crate::body::datum::{Datum, EXACT_NUMERIC, PLAIN_NUMERIC, Scalar, unconstrained_type};
+use crate::body::datum::{Datum, EXACT_NUMERIC, Scalar, unconstrained_type};
 use crate::expand::variables::Input;
+use crate::plain_numeric::PLAIN_NUMERIC;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate};
 use scalar::{Base, Type};
 use std::borrow::Cow;

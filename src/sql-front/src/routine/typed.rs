@@ -17,8 +17,14 @@ use sql_syntax::{Name, literal};
 use sqlparser::ast::{BinaryOperator, Expr, TableFactor};
 
 /// The statement with a CAST around each variable whose value would lose its type.
-pub(crate) fn with_variable_casts(statement: &Statement, types: &[ColumnType], values: &[Value]) -> Result<Statement> {
-    let (mut statement, mut casts) = (statement.clone(), Casts { types, values, usages: Vec::new() });
+pub(crate) fn with_variable_casts(
+    statement: &Statement,
+    types: &[ColumnType],
+    values: &[Value],
+    schema: &dyn Schema,
+) -> Result<Statement> {
+    let mut casts = Casts { types, values, usages: Vec::new(), uses_binder: schema.uses_binder() };
+    let mut statement = statement.clone();
     let inner = match &mut statement {
         Statement::Explain { statement, .. } => &mut **statement,
         other => other,
@@ -45,7 +51,7 @@ pub(crate) fn cast_overloaded_arguments(
     if schema.routines_named(&call.name.text).len() < 2 {
         return Ok(());
     }
-    let mut casts = Casts { types, values, usages: vec![Usage::Argument] };
+    let mut casts = Casts { types, values, usages: vec![Usage::Argument], uses_binder: schema.uses_binder() };
     let arguments = call.arguments.iter_mut().map(|(_, value)| value);
     arguments
         .filter(|value| variable_of_placeholder(value).is_some())
@@ -127,6 +133,8 @@ enum Usage {
     /// A call of a user-defined routine, whose overload is chosen by the types of its arguments.
     Argument,
     Comparison,
+    /// `||`, beside which the binder would read a literal as bytes, as JSON or as an array.
+    Concatenation,
     /// A comparison with a literal that ends in a space, which a CHAR ignores.
     PaddedComparison,
     Other,
@@ -141,6 +149,7 @@ struct Casts<'a> {
     values: &'a [Value],
     /// How each enclosing expression uses its operands, innermost last.
     usages: Vec<Usage>,
+    uses_binder: bool,
 }
 
 impl RewritingVisitor for Casts<'_> {
@@ -172,6 +181,7 @@ impl RewritingVisitor for Casts<'_> {
             Expr::BinaryOp { op: B::Plus | B::Minus | B::Multiply | B::Divide | B::Modulo, .. }
             | Expr::BinaryOp { op: B::PGBitwiseShiftLeft | B::PGBitwiseShiftRight, .. }
             | Expr::UnaryOp { .. } => Usage::Arithmetic,
+            Expr::BinaryOp { op: B::StringConcat, .. } if self.uses_binder => Usage::Concatenation,
             Expr::Function(call) if call.name.0.len() > 1 => Usage::Argument,
             _ => Usage::Other,
         };
@@ -193,7 +203,7 @@ impl RewritingVisitor for Casts<'_> {
             // Cast a string variable only if it is NULL and outside a comparison. In a comparison it must take the
             // other side's type, as a quoted literal does.
             ColumnType::Char { .. } | ColumnType::Varchar { .. } | ColumnType::Text => {
-                value.is_null() && place != Some(Usage::Comparison)
+                value.is_null() && place != Some(Usage::Comparison) || place == Some(Usage::Concatenation)
             }
             ColumnType::Json | ColumnType::Jsonb | ColumnType::Uuid | ColumnType::Real => true,
             ColumnType::Interval | model::canonical_text_types!() | ColumnType::Array(_) => true,

@@ -2,11 +2,10 @@
 //!
 //! Variables hold a CHAR without its padding. A NUMERIC without a precision keeps the scale of its value.
 
-use crate::body::datum::{
-    EXACT_NUMERIC, Field, PLAIN_NUMERIC, Record, RowType, Scalar, plain_type, unconstrained_type,
-};
+use crate::body::datum::{EXACT_NUMERIC, Field, Record, RowType, Scalar, plain_type, unconstrained_type};
 use crate::body::raise::display_text;
 use crate::dml::SourceCasts;
+use crate::plain_numeric::{PADDED_SCALE, PLAIN_NUMERIC};
 use crate::routine::unpadded;
 use crate::statement::DeclaredType;
 use model::array::ELEMENTS_MAX;
@@ -20,8 +19,6 @@ use scalar::numeric::Rounding;
 use sql_cluster::result::{ResultType, RowSet};
 use zones::TimeZone;
 
-/// The scale with which tables and queries hold a NUMERIC without a precision. Its zeros at the end are padding.
-pub(crate) const PADDED_SCALE: u8 = 10;
 /// The largest scale of a NUMERIC without a precision. The product of two such values still has a type.
 const EXACT_SCALE_MAX: u8 = 18;
 

@@ -137,6 +137,10 @@ pub fn with_folding_budget<T>(plan: impl FnOnce() -> T) -> T {
     with_budget(Budget { each: FOLDED_BYTES_MAX, left: PLANNED_BYTES_MAX }, plan).0
 }
 
+pub fn is_folding() -> bool {
+    BUDGET.get().each == FOLDED_BYTES_MAX
+}
+
 /// Evaluates an expression of a table's definition or of a procedure for one row, with the budget for that.
 pub fn with_row_budget<T>(evaluate: impl FnOnce() -> T) -> T {
     with_budget(Budget { each: TEXT_BYTES_MAX, left: TEXT_BYTES_MAX }, evaluate).0

@@ -75,6 +75,11 @@ impl Catalog for SchemaCatalog<'_> {
         Some(table.columns[table.column_position(column)?].domain.as_ref()?.name.clone())
     }
 
+    fn is_generated(&self, table: &str, column: &str) -> bool {
+        let table = self.schema.table(table);
+        table.is_some_and(|table| table.generated_columns().any(|(at, _)| table.columns[at].name == column))
+    }
+
     fn routine_body(&self, routine: usize) -> Result<Option<Arc<binder::RoutineBody>>> {
         self.body_of(routine)
     }

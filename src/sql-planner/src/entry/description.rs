@@ -21,7 +21,9 @@ const SCALE_BITS: i32 = 0x7ff;
 /// See `Planner::describe`.
 pub fn describe(catalog: &SchemaCatalog<'_>, query: &Query, parameters: &mut [Base]) -> Result<Vec<Field>> {
     let declared = parameters.iter().map(|ty| type_of_oid(*ty, catalog.schema)).collect();
-    let described = Binder::new(catalog, catalog.style, declared).describe(query)?;
+    let binder = Binder::new(catalog, catalog.style, declared);
+    let has_literals = parameters.contains(&Base::UNSPECIFIED);
+    let described = if has_literals { binder.with_parameters_as_literals() } else { binder }.describe(query)?;
     for (known, inferred) in parameters.iter_mut().zip(&described.parameters) {
         if *known == Base::UNKNOWN {
             *known = inferred.base();

@@ -3,22 +3,13 @@
 use super::Lowered;
 use datafusion::error::Result as DfResult;
 use model::Value;
+use scalar::evaluate::size_bytes;
 use scalar::{ColumnId, Expr};
 
 /// The largest constant within a kernel's definition.
 const EMBEDDED_BYTES_MAX: usize = 1 << 10;
 /// The size by which a constant may exceed those that it is computed from.
 const ADDED_BYTES_MAX: usize = 1 << 20;
-
-fn size_bytes(value: &Value) -> usize {
-    let contents = match value {
-        Value::Text(text) => text.len(),
-        Value::Bytes(bytes) => bytes.len(),
-        Value::Array(items) => items.iter().map(size_bytes).sum(),
-        _ => 0,
-    };
-    size_of::<Value>() + contents
-}
 
 /// Whether the value of a tree may replace it. The engine folds a larger one within its budget for constants.
 pub fn may_replace(value: &Value, tree: &Expr) -> bool {

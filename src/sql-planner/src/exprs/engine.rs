@@ -17,6 +17,11 @@ impl Planner<'_> {
         let arguments = operands.iter().map(|it| self.engine_argument(name, it)).collect::<DfResult<Vec<_>>>()?;
         let random = || self.function("uuid", Vec::new());
         let is_blake = |it: &Lowered| matches!(it.as_constant(), Some(Value::Text(text)) if text.starts_with("blake"));
+        if let ("arrow_field_part", [value, part]) = (name, &arguments[..]) {
+            let field = self.function("arrow_field", vec![value.clone()])?;
+            let part = self.function("get_field", vec![field, part.clone()])?;
+            return Ok(Lowered::general(cast(part, general_form(&ty)), ty));
+        }
         let (kernel, added) = match name {
             "digest" if !operands.last().is_some_and(is_blake) => (PLAIN_DIGEST, Vec::new()),
             "hmac" => (KEYED_DIGEST, Vec::new()),
@@ -38,7 +43,9 @@ impl Planner<'_> {
     /// The engine's kernels know neither packed values nor the session's time zone.
     fn engine_argument(&self, function: &str, value: &Lowered) -> DfResult<df::Expr> {
         match value.ty.base() {
-            _ if function == "arrow_typeof" => Ok(value.expr.clone()),
+            _ if function.starts_with("arrow_") && value.as_constant().is_none() || function == "arrow_typeof" => {
+                Ok(value.expr.clone())
+            }
             Base::TIMESTAMPTZ if matches!(function, "date_format" | "to_time") && !self.style.time_zone.is_utc() => {
                 Err(unsupported(format_args!("{function} of a TIMESTAMPTZ in another time zone than UTC")))
             }

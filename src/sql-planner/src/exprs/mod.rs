@@ -12,14 +12,15 @@ mod subqueries;
 pub use keys::{Purpose, has_bytewise_equality};
 
 use crate::forms::{self, Digits, general_form};
-use crate::kernels::{Kernel, definition};
+use crate::kernels::{FOLDING_WORK_MAX, Kernel, call_definition};
 use crate::{Planner, expected};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{self as df, cast, lit};
+use datafusion::logical_expr::{self as df, ExprSchemable, cast, lit};
 use datafusion::scalar::ScalarValue;
 use model::Value;
+use model::budget::with_work_limit;
 use scalar::evaluate::Inputs;
 use scalar::{ColumnId, Expr, Modifier, Operation, Type, builtins};
 use sql_functions::errors::to_datafusion_error;
@@ -295,19 +296,29 @@ impl Planner<'_> {
     pub(crate) fn kernel(&self, mut tree: Expr, mut inputs: Vec<Lowered>, form: DataType) -> DfResult<Lowered> {
         if inputs.is_empty()
             && !form.is_nested()
-            && let Ok(value) = Inputs::new(&[], &[], self.style).evaluate(&tree)
+            && let Ok(value) = with_work_limit(FOLDING_WORK_MAX, || Inputs::new(&[], &[], self.style).evaluate(&tree))
             && constants::may_replace(&value, &tree)
         {
             return Lowered::constant(value.into_owned(), tree.ty.clone());
         }
         constants::extract_large(&mut tree, &mut inputs)?;
-        let arguments = [lit(definition(&tree, self.style))].into_iter().chain(inputs.iter().map(|it| it.expr.clone()));
+        let arguments =
+            [lit(call_definition(&tree, self.style))].into_iter().chain(inputs.iter().map(|it| it.expr.clone()));
         Ok(Lowered {
             expr: if tree.nodes().all(is_total) { Kernel::TotalTree } else { Kernel::Tree }.call(&form, arguments)?,
             ty: tree.ty.clone(),
             form,
             origin: Origin::Kernel(Arc::new((tree, inputs))),
         })
+    }
+
+    /// A scan marks some columns with their types, and DataFusion wants equal marks in the terms of a recursive query.
+    pub(crate) fn without_marks(&self, value: Lowered, input: &DFSchema) -> DfResult<Lowered> {
+        if value.expr.to_field(input)?.1.metadata().is_empty() {
+            return Ok(value);
+        }
+        let mut inputs = Vec::new();
+        self.kernel(embed(&value, &mut inputs), inputs, value.form.clone())
     }
 
     /// Puts a value into its general form, or into one that `common_form` has chosen.

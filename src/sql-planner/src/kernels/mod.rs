@@ -6,12 +6,14 @@ mod decimals;
 mod mean;
 mod numeric_sum;
 mod object_names;
+mod printing;
 mod trees;
 
 pub use mean::NAME as NUMERIC_MEAN;
 pub use numeric_sum::NAME as NUMERIC_SUM;
 pub use object_names::NameConversion;
-pub use trees::{definition, read_definition};
+pub use printing::print_call;
+pub use trees::{FOLDING_WORK_MAX, call_definition, definition, read_definition};
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;

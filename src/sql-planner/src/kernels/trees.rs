@@ -5,7 +5,7 @@ use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::ColumnarValue;
-use model::budget::Meter;
+use model::budget::{Meter, with_work_limit};
 use model::msgpack::{Reader, write_bool, write_int, write_nil, write_str};
 use model::{Code, Error, Result, Value};
 use postgres::datetime::DateOrder;
@@ -13,7 +13,10 @@ use postgres::values::{ByteaOutput, IntervalStyle, Style};
 use scalar::evaluate::Inputs;
 use scalar::{Expr, Operation, encoding};
 use sql_functions::errors::to_datafusion_error;
+use sql_functions::limits::value_size::is_folding;
 
+/// A constant that needs more work, or has more than 4 MiB, is computed when its plan runs. Plans copy their constants.
+pub const FOLDING_WORK_MAX: usize = 16 << 20;
 /// A row may take long, so the budget is checked after a few.
 const STEPS_PER_ROW: usize = 256;
 
@@ -31,6 +34,16 @@ pub fn definition(expr: &Expr, style: &Style) -> Vec<u8> {
     write_bool(&mut out, style.bytea_output == ByteaOutput::Escape);
     write_bool(&mut out, style.interval_style == IntervalStyle::Iso8601);
     out
+}
+
+/// A `definition` for a plan of DataFusion. That prints only the first bytes, so these are a hash.
+pub fn call_definition(expr: &Expr, style: &Style) -> Vec<u8> {
+    let definition = definition(expr, style);
+    [&xxhash_rust::xxh3::xxh3_64(&definition).to_le_bytes(), &definition[..]].concat()
+}
+
+pub fn read_call_definition(bytes: &[u8]) -> Result<(Expr, Style)> {
+    read_definition(bytes.get(size_of::<u64>()..).unwrap_or_default())
 }
 
 /// Needs the stack of a query thread.
@@ -61,11 +74,12 @@ pub fn evaluate(definition: &[u8], inputs: &[ColumnarValue], rows: usize, form: 
         ColumnarValue::Array(column) => Ok(column.clone()),
     };
     let arrays = inputs.iter().map(column).collect::<DfResult<Vec<_>>>()?;
-    evaluate_arrays(definition, &arrays, rows, form).map_err(to_datafusion_error)
+    let run = || evaluate_arrays(definition, &arrays, rows, form);
+    if is_folding() { with_work_limit(FOLDING_WORK_MAX, run) } else { run() }.map_err(to_datafusion_error)
 }
 
 fn evaluate_arrays(definition: &[u8], arrays: &[ArrayRef], rows: usize, form: &DataType) -> Result<ArrayRef> {
-    let (expr, style) = read_definition(definition)?;
+    let (expr, style) = read_call_definition(definition)?;
     let mut columns = vec![Vec::new().into_iter(); arrays.len()];
     for node in expr.nodes() {
         if let Operation::Column(id) = node.operation
@@ -85,5 +99,5 @@ fn evaluate_arrays(definition: &[u8], arrays: &[ArrayRef], rows: usize, form: &D
         }
         results.push(Inputs::new(&row, &[], &style).evaluate(&expr)?.into_owned());
     }
-    forms::write(&results, &expr.ty, form)
+    forms::write_owned(results, &expr.ty, form)
 }

@@ -26,7 +26,7 @@ const LINEAR: &str = "
 
     bit_count convert_from convert_to decode encode get_bit get_byte md5 set_bit set_byte sha224 sha256 sha384 sha512
 
-    age date date_bin date_part date_trunc extract isfinite justify_days justify_hours justify_interval make_date
+    age bin_of_any_stride date date_bin date_part date_trunc extract isfinite justify_days justify_hours justify_interval make_date
     make_interval make_time make_timestamp make_timestamptz overlaps timezone to_char to_date to_number to_timestamp
 
     json_agg json_array_length json_build_array json_build_object json_extract_path json_extract_path_text json_typeof
@@ -36,7 +36,7 @@ const LINEAR: &str = "
     array array_append array_cat array_length array_lower array_ndims array_prepend array_upper cardinality slice
     subscript
 
-    domain_check domain_not_null family host masklen greatest least num_nonnulls num_nulls index_key sort_key
+    domain_check domain_not_null family host masklen greatest least num_nonnulls num_nulls fold_case index_key sort_key
 ";
 /// Their time, or the size of their result, may be the product of two operands' lengths.
 const QUADRATIC: &str = "
@@ -45,7 +45,7 @@ const QUADRATIC: &str = "
 ";
 /// Those of NUMERIC compute series.
 const LINEAR_FOR_FLOATS: &str = "^ exp ln log log10 pow power";
-const INFALLIBLE: &str = "gen_random_uuid index_key lower random sort_key trim_scale upper";
+const INFALLIBLE: &str = "fold_case gen_random_uuid index_key lower random sort_key trim_scale upper";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cost {

@@ -198,7 +198,9 @@ impl Lowering<'_> {
             ("statement_timestamp", []) => time(self.time_slot(ParameterType::ClientStatementTime)?),
             (name @ ("~~" | "!~~" | "~~*" | "!~~*"), [text, pattern]) if pattern.ty.base() != Base::BYTEA => {
                 let mut operand = |value: &Lowered| match name.ends_with('*') {
-                    true => self.apply_entry("lower(text)", [value.clone()], Type::TEXT).map(|it| Box::new(it.expr)),
+                    true => {
+                        self.apply_entry("fold_case(text)", [value.clone()], Type::TEXT).map(|it| Box::new(it.expr))
+                    }
                     false => Ok(Box::new(value.expr.clone())),
                 };
                 let (text, pattern) = (operand(text)?, operand(pattern)?);

@@ -102,7 +102,7 @@ impl Planner<'_> {
         let plain =
             |name, arguments| Part { is_distinct: written.is_distinct, ..Part::new(name, arguments, ty.clone()) };
         let part = match name {
-            _ if written.entry.kind == Kind::OrderedSetAggregate || name.ends_with("_agg") => None,
+            _ if written.entry.kind == Kind::OrderedSetAggregate || name.contains("_agg") => None,
             "count" if written.is_distinct => Some(plain(name, vec![self.key(value, Purpose::Equality)?])),
             "count" | "approx_distinct" => Some(plain(name, vec![value.expr.clone()])),
             "any_value" if parts.is_window => None,

@@ -68,7 +68,11 @@ impl Planner<'_> {
             None => keys_of(ids),
         };
         let plan = self.aggregate_node(plan, groups, parts)?;
-        let mut values = self.lower_all(&results, plan.schema())?;
+        let mut values = self.lower_all(&results[..ids.len()], plan.schema())?;
+        // The direct argument of `percentile_cont` may read a key.
+        let grouped = ids.iter().copied().zip(values.iter().cloned());
+        self.columns.extend(grouped);
+        values.extend(self.lower_all(&results[ids.len()..], plan.schema())?);
         for (value, key) in values
             .iter_mut()
             .zip(ids.iter().map(|id| &keys[id]))

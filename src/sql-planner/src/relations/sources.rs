@@ -1,18 +1,23 @@
 //! Tables, VALUES, subqueries in FROM and WITH queries.
 
 use super::Rows;
+use crate::Planner;
 use crate::exprs::{Lowered, Origin, call, common_form, has_bytewise_equality};
 use crate::forms::general_form;
-use crate::{Planner, unsupported};
 use binder::TableDescription;
 use binder::relation::{Computed, Query, Recursion, SortKey, Source};
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, Values};
+use model::budget::check_room;
 use scalar::{ColumnId, Expr, Operation, Type};
 use sql_engine::planning::{MATERIALIZED_PREFIX, depends_on_row_order, is_self_contained};
+use sql_functions::limits::budget_error;
 use std::sync::Arc;
+
+/// An estimate of the memory of a plan for each of its columns.
+const PLANNED_COLUMN_BYTES: usize = 2 << 10;
 
 /// A planned query. Its columns are its outputs, and then the values of its `order`.
 #[derive(Clone)]
@@ -122,9 +127,13 @@ impl Planner<'_> {
 
     /// The engine computes a marked query once if the plan has it several times.
     fn with_query(&mut self, position: usize, types: &[Type]) -> DfResult<Derived> {
-        if let Some(shared) = self.with_queries.get(&position) {
-            return self.renamed(shared.clone());
+        if let Some((shared, columns)) = self.with_queries.get(&position).cloned() {
+            // The copies share their nodes for now, but each pass visits and rebuilds them all.
+            self.repeated_columns = self.repeated_columns.saturating_add(columns);
+            check_room(self.repeated_columns.saturating_mul(PLANNED_COLUMN_BYTES)).map_err(budget_error)?;
+            return self.renamed(shared);
         }
+        let columns_before = self.next_number + self.repeated_columns;
         let with = &self.query.with_queries[position];
         let mut derived = match &with.recursion {
             Some(recursion) => self.recursive_query(position, recursion, types)?,
@@ -134,7 +143,8 @@ impl Planner<'_> {
             let name = TableReference::bare(format!("{MATERIALIZED_PREFIX}{position}"));
             let marked = LogicalPlanBuilder::from(derived.plan.clone()).alias(name)?.build()?;
             derived = derived.with_plan(marked);
-            self.with_queries.insert(position, derived.clone());
+            let columns = self.next_number + self.repeated_columns - columns_before;
+            self.with_queries.insert(position, (derived.clone(), columns));
         }
         self.renamed(derived)
     }
@@ -146,17 +156,26 @@ impl Planner<'_> {
 
     /// Both terms have the general forms, since each round may add digits.
     fn recursive_query(&mut self, position: usize, recursion: &Recursion, types: &[Type]) -> DfResult<Derived> {
-        if let Some(ty) = types.iter().find(|ty| !recursion.is_all && !has_bytewise_equality(ty)) {
-            return Err(unsupported(format_args!("a recursive UNION without ALL over the type {ty}")));
-        }
         let first = &self.query.with_queries[position].query;
         let mut term = |query: &Query| -> DfResult<LogicalPlanBuilder> {
             let Derived { plan, columns, .. } = self.derived(query)?;
-            let value = |(at, ty)| Ok(self.convert(&columns[at], &general_form(ty))?.expr.alias(format!("w{at}")));
-            LogicalPlanBuilder::from(plan).project(types.iter().enumerate().map(value).collect::<DfResult<Vec<_>>>()?)
+            let value = |(at, ty)| {
+                let value = self.convert(&columns[at], &general_form(ty))?;
+                Ok(self.without_marks(value, plan.schema())?.expr.alias(format!("w{at}")))
+            };
+            let values = types.iter().enumerate().map(value).collect::<DfResult<Vec<_>>>()?;
+            LogicalPlanBuilder::from(plan).project(values)
         };
         let (first, next) = (term(first)?, term(&recursion.query)?.build()?);
-        Ok(typed(first.to_recursive_query(work_table_name(position), next, !recursion.is_all)?.build()?, types))
+        let all = typed(first.to_recursive_query(work_table_name(position), next, !recursion.is_all)?.build()?, types);
+        if recursion.is_all || types.iter().all(has_bytewise_equality) {
+            return Ok(all);
+        }
+        // The engine has removed only the rows with equal bytes, so 1.0 and 1.00 are both left.
+        let ids: Vec<ColumnId> = types.iter().map(|_| self.new_id()).collect();
+        let rows = self.rows_of(all, &ids);
+        let Rows { plan, order } = self.aggregate(rows, &ids, None, &[])?;
+        Ok(Derived { plan, columns: ids.iter().map(|id| self.columns[id].clone()).collect(), order })
     }
 
     fn work_table(&mut self, position: usize, types: &[Type]) -> DfResult<Derived> {

@@ -11,7 +11,7 @@
 //! A process renames the file before acting on it, so only one of the processes that share the file does.
 //!
 //! With `PICODATA_SMALL_BATCHES` set too, transactions yield and split their requests after every second row, so that
-//! small tables take the paths of large ones. With `PICODATA_BINDER`, the binder plans the PostgreSQL port's queries.
+//! small tables take the paths of large ones.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -20,7 +20,6 @@ use std::time::{Duration, Instant};
 
 const VARIABLE: &str = "PICODATA_FAILPOINTS";
 const SMALL_BATCHES_VARIABLE: &str = "PICODATA_SMALL_BATCHES";
-const BINDER_VARIABLE: &str = "PICODATA_BINDER";
 const SMALL_BATCH_ROWS: usize = 2;
 /// The exit status that a shell reports for a process that was killed.
 const EXIT_STATUS: i32 = 137;
@@ -28,7 +27,6 @@ const STALL_MAX_MS: u64 = 10_000;
 
 static IS_ON: AtomicBool = AtomicBool::new(false);
 static HAS_SMALL_BATCHES: AtomicBool = AtomicBool::new(false);
-static USES_BINDER: AtomicBool = AtomicBool::new(false);
 static FILE: OnceLock<PathBuf> = OnceLock::new();
 
 /// Enables failpoints if the environment variable is set.
@@ -38,13 +36,7 @@ pub fn init() {
     {
         IS_ON.store(true, Ordering::Relaxed);
         HAS_SMALL_BATCHES.store(std::env::var_os(SMALL_BATCHES_VARIABLE).is_some(), Ordering::Relaxed);
-        USES_BINDER.store(std::env::var_os(BINDER_VARIABLE).is_some(), Ordering::Relaxed);
     }
-}
-
-/// Whether a test has chosen the binder for the PostgreSQL port.
-pub fn uses_binder() -> bool {
-    USES_BINDER.load(Ordering::Relaxed)
 }
 
 /// A number of rows that are processed together, which tests can lower.

@@ -31,7 +31,23 @@ pub(super) fn register(table: &mut Table) {
             table.declare(Kind::Aggregate, &format!("{name}({ty}) -> {ty}")).body = body_of(name);
         }
     }
-    let bodies: [(&str, Body); 2] = [
+    let bodies: [(&str, Body); 8] = [
+        // The binder adds `_agg` to the name of a window function that is called without OVER.
+        ("first_value_agg(anyelement) -> anyelement", body!(|rows: Rows| rows.column(0).next().map(|it| it.value))),
+        ("last_value_agg(anyelement) -> anyelement", body!(|rows: Rows| rows.column(0).last().map(|it| it.value))),
+        ("nth_value_agg(anyelement, int4) -> anyelement", body!(|rows| nth_value(&rows)?)),
+        (
+            "first_value_ignoring_nulls_agg(anyelement) -> anyelement",
+            body!(|rows: Rows| rows.values().next().map(|it| it.value)),
+        ),
+        (
+            "last_value_ignoring_nulls_agg(anyelement) -> anyelement",
+            body!(|rows: Rows| rows.values().last().map(|it| it.value)),
+        ),
+        (
+            "array_agg_ignoring_nulls(anynonarray) -> anyarray",
+            body!(|rows: Rows| (!rows.is_empty()).then(|| rows.values().map(|it| it.value.clone()).collect::<Vec<_>>())),
+        ),
         ("any_value(anyelement) -> anyelement", body!(|rows: Rows| rows.values().next().map(|it| it.value))),
         ("median(numeric) -> numeric", body!(|rows| median(&rows)?)),
     ];
@@ -64,6 +80,14 @@ fn weighted_percentile(rows: &Rows<'_>, fraction: f64) -> Result<Option<f64>> {
         }
     }
     Ok(sums.into_iter().find(|(sum, _)| *sum >= fraction * total).map(|(_, value)| value))
+}
+
+/// A negative position counts from the end.
+fn nth_value(rows: &Rows<'_>) -> Result<Value> {
+    let values: Vec<&Value> = rows.column(0).map(|it| it.value).collect();
+    let position = rows.column(1).next().map(|it| from_value::<Option<i64>>(it.value)).transpose()?.flatten();
+    let index = position.map(|at| if at < 0 { values.len() as i64 + at } else { at - 1 });
+    Ok(index.and_then(|at| values.get(usize::try_from(at).ok()?)).map_or(Value::Null, |it| (*it).clone()))
 }
 
 fn median(rows: &Rows<'_>) -> Result<Value> {

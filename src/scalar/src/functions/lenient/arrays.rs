@@ -16,6 +16,25 @@ pub(super) fn register(table: &mut Table) {
     register_lists(table);
     register_sets(table);
     register_vectors(table);
+    table.syntax("array_lengths(anyarray) -> int8[]", body!(|array| lengths(array)?));
+    table.syntax("subarray(anyarray, VARIADIC any) -> anyarray", body!(|array, indexes| subarray(array, indexes)?));
+}
+
+/// None for an empty array.
+fn lengths(array: Typed<'_>) -> Result<Option<Vec<Value>>> {
+    let items: &[Value] = from_value(array.value)?;
+    let lengths = array::dimensions(items, array.ty).into_iter().map(IntoValue::into_value);
+    Ok((!items.is_empty()).then(|| lengths.collect()))
+}
+
+/// The item at these positions, if it is an array.
+fn subarray(whole: Typed<'_>, indexes: Vec<Typed<'_>>) -> Result<Option<Vec<Value>>> {
+    let mut items: Option<&[Value]> = Some(from_value(whole.value)?);
+    for index in indexes {
+        let at = usize::try_from(from_value::<i32>(index.value)?).ok().and_then(|number| number.checked_sub(1));
+        items = items.zip(at).and_then(|(items, at)| array::subarray(items.get(at)?, whole.ty));
+    }
+    Ok(items.map(<[Value]>::to_vec))
 }
 
 fn register_lists(table: &mut Table) {

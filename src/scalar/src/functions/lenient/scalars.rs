@@ -1,14 +1,17 @@
 //! Functions of numbers, strings and times, and the conversions that lenient forms need.
 
-use crate::call::{Call, Typed, body};
+use crate::call::{Body, Call, Typed, body, from_value};
 use crate::errors::{division_by_zero, invalid_parameter, out_of_range, type_mismatch};
 use crate::evaluate::Inputs;
 use crate::table::{Kind, Table};
-use crate::{Base, Expr, Modifier, Operation, builtins};
+use crate::{Base, Expr, Modifier, Operation, Type, builtins};
+use model::interval::IntervalUnitName;
 use model::{Code, Result, Value};
 
 /// The engine's kernel of the same name computes each of these.
-const KERNELS: [&str; 16] = [
+const KERNELS: [&str; 18] = [
+    "arrow_field_part(any, text) -> text",
+    "arrow_metadata(any, text) -> text",
     "arrow_typeof(any) -> text",
     "date_format(date, text) -> text",
     "date_format(time, text) -> text",
@@ -42,6 +45,8 @@ pub(super) fn register(table: &mut Table) {
     );
     table.function("date_bin(interval, timestamp) -> timestamp", date_bin);
     table.function("date_bin(interval, timestamptz) -> timestamptz", date_bin);
+    table.syntax("bin_of_any_stride(interval, timestamp, timestamp) -> timestamp", date_bin);
+    table.syntax("bin_of_any_stride(interval, timestamptz, timestamptz) -> timestamptz", date_bin);
     table.syntax("try_cast(any) -> any", body!(|call, value| try_cast(call, value)?)).stable();
     table.syntax("saturated(int8) -> int4", body!(|count: i64| count.clamp((-i32::MAX).into(), i32::MAX.into())));
 }
@@ -49,10 +54,9 @@ pub(super) fn register(table: &mut Table) {
 fn register_numbers(table: &mut Table) {
     table.function("isnan(float8) -> bool", body!(|number: f64| number.is_nan()));
     table.function("iszero(float8) -> bool", body!(|number: f64| number == 0.0));
-    table.function(
-        "nanvl(float8, float8) -> float8",
-        body!(|number: f64, other: f64| if number.is_nan() { other } else { number }),
-    );
+    let nanvl: Body =
+        body!(|number: Option<f64>, other: Option<f64>| if number.is_some_and(f64::is_nan) { other } else { number });
+    table.function("nanvl(float8, float8) -> float8", nanvl).called_on_null();
     table.function("log2(float8) -> float8", body!(|number| positive(number)?.log2()));
     table.function(
         "log(float8, float8) -> float8",
@@ -103,15 +107,48 @@ fn fields<'a>(text: &'a str, separator: &str, count: i64) -> &'a str {
     }
 }
 
-/// Without an origin, the bins are counted from 1970.
+/// Without an origin, the bins are counted from 1970. Unlike PostgreSQL's, the stride may be a number of months.
 fn date_bin(call: &Call<'_>) -> Result<Value> {
     let ty = call.result_type().clone();
-    let origin = if ty.base() == Base::TIMESTAMP { Value::Timestamp(0) } else { Value::TimestampTz(0) };
+    let typed =
+        |micros| if ty.base() == Base::TIMESTAMP { Value::Timestamp(micros) } else { Value::TimestampTz(micros) };
+    let micros_of = |value: &Value| match value {
+        Value::Timestamp(micros) | Value::TimestampTz(micros) => Ok(*micros),
+        _ => Err(type_mismatch()),
+    };
+    let origin = call.values.get(2).map_or(Ok(0), |origin| micros_of(origin))?;
+    let stride = model::interval::parse(from_value(&call.values[0])?, IntervalUnitName::Second)?;
+    if stride.months > 0 && (stride.days, stride.micros) == (0, 0) {
+        return bin_of_months(call, stride.months, micros_of(&call.values[1])?, origin).map(typed);
+    }
     let entry = builtins().by_id(&format!("date_bin(interval,{ty:#},{ty:#})")).ok_or_else(type_mismatch)?;
-    let given = call.values.iter().zip(&call.node.operands);
+    let given = call.values.iter().zip(&call.node.operands).take(2);
     let mut operands: Vec<_> = given.map(|(value, node)| Expr::constant((**value).clone(), node.ty.clone())).collect();
-    operands.push(Expr::constant(origin, ty.clone()));
+    operands.push(Expr::constant(typed(origin), ty.clone()));
     evaluate(call, &Expr::new(Operation::Call(entry), operands, ty))
+}
+
+/// The months of instants are those of UTC.
+fn bin_of_months(call: &Call<'_>, months: i32, source: i64, origin: i64) -> Result<i64> {
+    const MEAN_MONTH_US: i64 = 2_629_746_000_000;
+    let (sum, timestamp) =
+        (builtins().by_id("+(timestamp,interval)").ok_or_else(type_mismatch)?, Type::from(Base::TIMESTAMP));
+    let start_of = |bin: i64| {
+        let period = Expr::constant(Value::Text(format!("{} mons", bin * i64::from(months))), Base::INTERVAL.into());
+        let operands = [Expr::constant(Value::Timestamp(origin), timestamp.clone()), period];
+        match evaluate(call, &Expr::new(Operation::Call(sum), operands, timestamp.clone()))? {
+            Value::Timestamp(start) => Ok(start),
+            _ => Err(type_mismatch()),
+        }
+    };
+    // Months differ in length, so the estimate may be off by one bin.
+    let estimate = source.saturating_sub(origin).div_euclid(MEAN_MONTH_US).div_euclid(months.into());
+    for bin in [estimate + 1, estimate] {
+        if let Some(start) = start_of(bin).ok().filter(|start| *start <= source) {
+            return Ok(start);
+        }
+    }
+    start_of(estimate - 1)
 }
 
 fn evaluate(call: &Call<'_>, tree: &Expr) -> Result<Value> {

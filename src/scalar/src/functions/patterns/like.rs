@@ -3,7 +3,7 @@
 use super::{invalid_escape, only_escape};
 use crate::call::body;
 use crate::errors::check_allocation;
-use crate::functions::strings::unicode::lower;
+use crate::functions::strings::unicode::fold_case;
 use crate::table::Table;
 use model::Result;
 use model::budget::Meter;
@@ -32,7 +32,7 @@ pub fn is_like(text: &str, pattern: &str) -> Result<bool> {
 }
 
 pub fn is_like_ignoring_case(text: &str, pattern: &str) -> Result<bool> {
-    is_like(&lower(text), &lower(pattern))
+    is_like(&fold_case(text), &fold_case(pattern))
 }
 
 /// What `_` matches.

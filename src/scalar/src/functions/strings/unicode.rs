@@ -1,4 +1,7 @@
-//! Letter case, code points and normal forms. Case is that of a UTF-8 locale, which maps one character to one.
+//! Letter case, code points and normal forms.
+//!
+//! `lower` and `upper` have Unicode's full mappings, as with PostgreSQL's ICU collations, because the keys of existing
+//! indexes have them. ILIKE and `initcap` map one character to one.
 
 use super::output::append;
 use crate::call::body;
@@ -15,8 +18,9 @@ const HIGH_SURROGATES: Range<u32> = 0xd800..0xdc00;
 const LOW_SURROGATES: Range<u32> = 0xdc00..0xe000;
 
 pub(super) fn register(table: &mut Table) {
-    table.function("lower(text) -> text", body!(|text| lower(text)));
-    table.function("upper(text) -> text", body!(|text| upper(text)));
+    table.function("lower(text) -> text", body!(|text: &str| text.to_lowercase()));
+    table.function("upper(text) -> text", body!(|text: &str| text.to_uppercase()));
+    table.syntax("fold_case(text) -> text", body!(|text| fold_case(text)));
     table.function("initcap(text) -> text", body!(|text| initcap(text)));
     table.function("ascii(text) -> int4", body!(|text: &str| text.chars().next().map_or(0, |first| first as i32)));
     table.function("chr(int4) -> text", body!(|code| chr(code)?));
@@ -29,12 +33,11 @@ pub(super) fn register(table: &mut Table) {
     }
 }
 
-pub fn lower(text: &str) -> String {
-    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(characters::lower).collect() }
-}
-
-fn upper(text: &str) -> String {
-    if text.is_ascii() { text.to_ascii_uppercase() } else { text.chars().map(capital).collect() }
+/// Gives the same text for all that differ only in their case.
+pub fn fold_case(text: &str) -> String {
+    // The capital of the dotless i is that of the plain one.
+    let fold = |c| if c == 'ı' { c } else { characters::lower(characters::upper(c)) };
+    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(fold).collect() }
 }
 
 fn capital(c: char) -> char {
@@ -130,8 +133,7 @@ mod tests {
 
     #[test]
     fn case_maps_one_character_to_one() {
-        assert_eq!(upper("éжßﬁᾳᾀı"), "ÉЖßﬁᾼᾈI");
-        assert_eq!(lower("İΟΣ"), "iοσ");
+        assert_eq!(fold_case("İΟΣςßı"), "iοσσßı");
         assert_eq!(initcap("éCOLE ǆ-ёЖ"), "École Ǆ-Ёж");
     }
 }

@@ -153,7 +153,12 @@ impl Execution<'_> {
         if let Some(Ok(constant @ (Value::Null | Value::Text(_)))) = literal::constant_value(&condition) {
             return holds(constant).map(drop);
         }
-        let typed = with_variable_casts(&Formula::new(condition).query(), &inputs.types, &inputs.values)?;
+        let typed = with_variable_casts(
+            &Formula::new(condition).query(),
+            &inputs.types,
+            &inputs.values,
+            &*self.cluster.schema(),
+        )?;
         let Statement::Query(mut query) = typed else { return Err(Error::internal("a condition is not a query")) };
         substitute(&mut query, &inputs.values);
         views::expand(&mut query, &*schema)?;

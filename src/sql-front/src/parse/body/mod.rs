@@ -24,7 +24,7 @@ mod reader;
 pub(crate) mod search_path;
 mod sql;
 
-use crate::body::datum::{PLAIN_NUMERIC, plain_type, unconstrained_type};
+use crate::body::datum::{plain_type, unconstrained_type};
 use crate::body::names::{Names, Scope, TRIGGER_ARGUMENTS, TRIGGER_VARIABLES};
 use crate::body::{
     Action, Block, Body, Destination, Source, Step, Variable, VariableConflict, VariableType, WrittenBody,
@@ -34,6 +34,7 @@ use crate::parse::scan::{TextLimits, scan};
 use crate::parse::shadowing;
 use crate::parse::tokens::current_user::CURRENT_USER;
 use crate::parse::type_scope::TypeScope;
+use crate::plain_numeric::PLAIN_NUMERIC;
 use crate::statement::{DeclaredType, Statement};
 use model::routine::{Language, Parameter, Returns, Routine, RoutineKind};
 use model::{Code, ColumnType, Error, Result, sqlstate};

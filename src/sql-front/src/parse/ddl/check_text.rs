@@ -4,8 +4,8 @@
 //! It is shown to users and recompiled when a column changes its type, so it must follow renames.
 
 use crate::program::user_calls::{postponed, written_form};
-use crate::program::{self, AllowedSteps, ExprContext, Scope, compile_condition};
-use model::{Check, ColumnType, CompiledExpression, Error, Result, Table};
+use crate::program::{self, AllowedSteps, ExprContext, Scope, ScopeColumn, compile_condition};
+use model::{Check, CompiledExpression, Error, Result, Table};
 use sql_cluster::rules::Rules;
 use sql_syntax::fold_case;
 use sql_syntax::parts::quoted;
@@ -20,7 +20,7 @@ use sqlparser::keywords::ALL_KEYWORDS;
 pub(crate) fn compile(
     expr: &Expr,
     table: &str,
-    columns: &[(String, usize, ColumnType)],
+    columns: &[ScopeColumn],
     form: AllowedSteps,
 ) -> Result<CompiledExpression> {
     let program =
@@ -32,7 +32,7 @@ pub(crate) fn compile(
 pub(super) fn compile_or_postpone(
     expr: &Expr,
     table: &str,
-    columns: &[(String, usize, ColumnType)],
+    columns: &[ScopeColumn],
     rules: Rules,
 ) -> Result<CompiledExpression> {
     let form = AllowedSteps::Sql(rules);

@@ -40,6 +40,7 @@ use crate::parse::ddl::sequence::{alter_sequence, create_sequence};
 use crate::parse::ddl::table_as::{create_table_as, is_table_as};
 use crate::parse::ddl::view::create_view;
 use crate::parse::name_scope::NameKind;
+use crate::program::ScopeColumn;
 use crate::statement::{
     ColumnDraft, DEFAULT_TIER, DefaultDraft, DistributionDraft, RoutineName, SchemaAction, SchemaStatement,
     TableClauses, UNLOGGED,
@@ -443,7 +444,14 @@ impl CreateTableBuilder<'_, '_> {
             }
         }
         let columns = self.columns.iter().enumerate();
-        let columns: Vec<_> = columns.map(|(at, column)| (column.name.text.clone(), at, column.ty)).collect();
+        let columns: Vec<_> = columns
+            .map(|(position, it)| ScopeColumn {
+                name: it.name.text.clone(),
+                position,
+                ty: it.ty,
+                spelling: it.spelling,
+            })
+            .collect();
         let mut checks: Vec<Check> = Vec::new();
         // Stop at one over the limit, which `validate` rejects: naming each check scans all earlier ones.
         for (name, expr) in of_columns.chain(of_table).take(CHECKS_MAX + 1) {
@@ -456,7 +464,7 @@ impl CreateTableBuilder<'_, '_> {
             let name = match name {
                 Some(name) => name.text,
                 None => {
-                    let read: Vec<&str> = program.columns().map(|at| columns[at].0.as_str()).collect();
+                    let read: Vec<&str> = program.columns().map(|at| columns[at].name.as_str()).collect();
                     default_check_constraint_name(self.bare_name(), &read, |name| {
                         checks.iter().any(|check| check.name == name)
                     })

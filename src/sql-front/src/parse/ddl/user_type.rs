@@ -6,7 +6,7 @@ use crate::parse::ddl::column::compile_default;
 use crate::parse::ddl::{check_text, default_check_constraint_name, finish_multi_action_statement};
 use crate::parse::name_scope::NameKind;
 use crate::parse::{StatementParser, word_is};
-use crate::program::AllowedSteps;
+use crate::program::{AllowedSteps, ScopeColumn};
 use crate::statement::{DeclaredType, DefaultDraft, SchemaAction, SchemaStatement};
 use model::domain::{Domain, VALUE_NAME};
 use model::enums::EnumDefinition;
@@ -191,7 +191,7 @@ fn add_check(source: &StatementParser, domain: &mut Domain, name: Option<String>
     let program = check_text::compile(
         &with_plain_operators(&check.expr)?,
         &domain.name,
-        &[(VALUE_NAME.to_owned(), 0, domain.ty)],
+        &[ScopeColumn { name: VALUE_NAME.to_owned(), position: 0, ty: domain.ty, spelling: domain.spelling }],
         AllowedSteps::Sql(source.rules),
     )?;
     let is_taken = |name: &str| domain.checks.iter().any(|check| check.name == name);

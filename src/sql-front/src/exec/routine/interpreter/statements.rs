@@ -106,7 +106,8 @@ impl Interpreter<'_> {
 
     /// Returns a copy of a statement in which the values of its inputs keep their types.
     fn typed(&self, statement: &Statement, Inputs { types, values }: &Inputs) -> Result<Statement> {
-        let (mut typed, schema) = (with_variable_casts(statement, types, values)?, self.schema());
+        let schema = self.schema();
+        let mut typed = with_variable_casts(statement, types, values, &*schema)?;
         convert_reals(&mut typed, types, values, &*schema)?;
         if let Statement::Call(call) = &mut typed {
             cast_overloaded_arguments(call, types, values, &*schema)?;
@@ -262,7 +263,9 @@ impl Interpreter<'_> {
             return Ok(Vec::new());
         }
         let inputs = Inputs::read(&bound.reads.inputs, &self.variables, self.zone())?;
-        let Statement::Call(mut typed) = with_variable_casts(&bound.tree, &inputs.types, &inputs.values)? else {
+        let Statement::Call(mut typed) =
+            with_variable_casts(&bound.tree, &inputs.types, &inputs.values, &*self.schema())?
+        else {
             return Ok(Vec::new());
         };
         cast_overloaded_arguments(&mut typed, &inputs.types, &inputs.values, &*schema)?;
@@ -332,7 +335,7 @@ impl Interpreter<'_> {
             // Only task submissions need casts on variables: other statements convert them to the types of their
             // columns.
             let mut statement = match as_task_insert(statement, &*schema) {
-                Some(_) => with_variable_casts(statement, &types, &values)?,
+                Some(_) => with_variable_casts(statement, &types, &values, &*schema)?,
                 None => statement.clone(),
             };
             convert_reals(&mut statement, &types, &values, &*schema)?;

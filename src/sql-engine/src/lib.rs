@@ -15,9 +15,10 @@
 //! | `query` | takes a query through all its steps, and collects or streams its rows |
 //! | `expression` | plans a scalar expression outside any query |
 //! | `session` | DataFusion's rules and settings |
+//! | `explain` | formats plans |
 //! | `planner` | the interface of a planner that replaces the engine's own steps |
 //! | `lowering` | converts logical plans for the light executor |
-//! | `explain`, `encode` | format plans and rows |
+//! | `encode` | formats rows |
 //! | `distribution` | decides where each part of a plan runs |
 //! | `run` | scans, fragments and the exchange of rows |
 //! | `resolve`, `rewrite` | resolve names; replace syntax that DataFusion does not accept |

@@ -30,7 +30,9 @@
 //! | `program` | compiles the expressions of constraints, defaults and procedures |
 //! | `trigger_call` | the inputs of a call of a trigger |
 //! | `result_shape` | the columns that a function returns |
-//! | `names`, `params` | look up tables and columns; substitute parameters |
+//! | `names` | looks up tables and columns |
+//! | `plain_numeric` | how tables and queries hold a NUMERIC without a precision |
+//! | `params` | substitutes parameters |
 //! | `queries`, `cache` | the trait `QueryEngine`; the cache of statements |
 
 mod body;

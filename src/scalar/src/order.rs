@@ -53,6 +53,8 @@ fn compare_texts(a: &str, b: &str, ty: &Type) -> Result<Ordering> {
         Type::Base(Base::INTERVAL, _) => a.parse::<Interval>()?.length_us().cmp(&b.parse::<Interval>()?.length_us()),
         Type::Base(Base::INET, _) => a.parse::<Inet>()?.sort_key().cmp(&b.parse::<Inet>()?.sort_key()),
         Type::Base(Base::JSONB, _) => Jsonb::parse(a)?.sort_key().cmp(&Jsonb::parse(b)?.sort_key()),
+        // Only a lenient binder lets JSON be a key.
+        Type::Base(Base::JSON, _) => a.cmp(b),
         _ => check_comparable(ty).map(|()| a.cmp(b))?,
     })
 }

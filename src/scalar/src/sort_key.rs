@@ -42,6 +42,7 @@ pub fn write(value: &Value, ty: &Type, out: &mut Vec<u8>) -> Result<()> {
         (_, Type::Base(Base::INTERVAL, _)) => {
             out.extend((from_value::<Interval>(value)?.length_us() ^ i128::MIN).to_be_bytes())
         }
+        (V::Text(text), Type::Base(Base::JSON, _)) => write_bytes(text.as_bytes(), out),
         (V::Text(text), _) => check_comparable(ty).map(|()| write_bytes(text.as_bytes(), out))?,
         (V::Array(values), Type::Record(fields)) => {
             values.iter().zip(&**fields).try_for_each(|(value, field)| write_nullable(value, &field.ty, out))?;

@@ -42,6 +42,8 @@ COLUMNS = {
     "bits": ("varbit", "'10'"),
     "ia": ("int[]", "'{1,2}'"),
     "ta": ("text[]", "'{a,b}'"),
+    "biga": ("bigint[]", "'{2}'"),
+    "va": ("varchar(3)[]", "'{b}'"),
 }
 # Each `$1` is a parameter without a type, whose value is '2'.
 OPERANDS = [*COLUMNS, "1", "'2'", "NULL", "$1"]
@@ -63,6 +65,17 @@ FORMS = [
     "CASE WHEN {} THEN 1 END",
     "{} AT TIME ZONE {}",
     "(SELECT {} UNION ALL SELECT {} LIMIT 1)",
+    "(SELECT {} UNION SELECT {} ORDER BY 1 LIMIT 1)",
+    "(SELECT DISTINCT {} FROM operands ORDER BY 1)",
+    "(SELECT count(*) FROM operands GROUP BY {})",
+    "count(DISTINCT {})",
+    "rank() OVER (PARTITION BY {} ORDER BY i)",
+    "rank() OVER (ORDER BY {})",
+    "{} IN (SELECT {})",
+    "({}, 1) = ({}, 1)",
+    "{} BETWEEN {} AND NULL",
+    "CASE {} WHEN {} THEN 1 END",
+    "(SELECT count(*) FROM (SELECT {} AS k) a JOIN (SELECT {} AS k) b USING (k))",
     "(SELECT 1 LIMIT {})",
     "(SELECT count(*) FROM generate_series({}, {}))",
     "(SELECT count(*) FROM unnest({}))",

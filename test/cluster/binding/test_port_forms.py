@@ -43,6 +43,12 @@ ITEMS = {
     " WHERE c.kind = crate.kind AND c.id <= crate.id AND weight IS NOT NULL ORDER BY id DESC LIMIT 1)",
     "count(DISTINCT size) OVER (PARTITION BY kind)": "(SELECT count(DISTINCT size) FROM crate c"
     " WHERE c.kind = crate.kind)",
+    "marks @> ARRAY[size], marks = ARRAY[price], ARRAY[label::varchar] && ARRAY[noted, '12']": "marks::int8[]"
+    " @> ARRAY[size], marks::numeric[] = ARRAY[price], ARRAY[label] && ARRAY[noted, '12']",
+    "rank() OVER (ORDER BY doc), count(*) OVER (PARTITION BY doc)": 'rank() OVER (ORDER BY doc::text COLLATE "C"),'
+    " count(*) OVER (PARTITION BY doc::text)",
+    "CASE '0' || kind WHEN 1 THEN 'one' END, CASE size WHEN '0' || id THEN 'id' END": "CASE kind WHEN 1 THEN 'one' END,"
+    " CASE size WHEN id THEN 'id' END",
     "random() BETWEEN 0.7 AND 0.3, (floor(random() * 2), 0) <= (1, 0)": "FALSE, TRUE",
 }
 QUERIES = {
@@ -57,6 +63,15 @@ QUERIES = {
         "SELECT avg(size), percentile_cont(0.5) WITHIN GROUP (ORDER BY size), bool_or(is_full), count(DISTINCT size),"
         " count(size + (day - day)), max(ref::text)::uuid FROM crate"
     ),
+    **{
+        f"SELECT {rows} ORDER BY doc": 'SELECT doc FROM crate ORDER BY doc::text COLLATE "C"'
+        for rows in [
+            "DISTINCT doc FROM crate, generate_series(1, 2)",
+            "doc FROM crate GROUP BY doc",
+            "doc FROM crate UNION SELECT doc FROM crate",
+        ]
+    },
+    "SELECT count(DISTINCT doc), count(DISTINCT ARRAY[doc]) FROM crate": "SELECT 3::int8, 4::int8",
     "SELECT approx_percentile_cont_with_weight(size, 0.5) WITHIN GROUP (ORDER BY id) FROM crate": "SELECT 2::float8",
     "SELECT array_sort(marks, 'DESC', 'NULLS LAST'), array_distinct(marks), array_slice(marks, -1, 1, -2),"
     " array_replace_n(marks, 4, 0, 1), array_distance(ARRAY[0, 0], ARRAY[3, 4]) FROM crate WHERE id = 1": "SELECT"

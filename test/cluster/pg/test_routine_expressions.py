@@ -33,6 +33,7 @@ CREATE FUNCTION spread(n INT) RETURNS INT LANGUAGE plpgsql AS
     'BEGIN RETURN CASE WHEN n = 0 THEN 0 ELSE spread(n - 1) + spread(n - 1) + spread(n - 1) END; END';
 CREATE FUNCTION either(c BOOL, a INT, b INT) RETURNS INT LANGUAGE sql RETURN CASE WHEN c THEN a ELSE b END;
 CREATE FUNCTION former(a INT, b INT) RETURNS INT LANGUAGE sql RETURN a;
+CREATE FUNCTION framed(c CHAR(8) DEFAULT 'x') RETURNS TEXT LANGUAGE sql STABLE RETURN concat('[', c, ']');
 CREATE FUNCTION unfinished() RETURNS INT LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION sneaky() RETURNS INT LANGUAGE plpgsql STABLE AS 'BEGIN DELETE FROM stock; RETURN 1; END';
 CREATE FUNCTION fib(n INT) RETURNS BIGINT LANGUAGE plpgsql AS
@@ -104,6 +105,14 @@ WITH_QUERY = [
     "n := n / 4; UPDATE stock SET amount = amount * n RETURNING amount INTO n; t := round(n, 6)",
     "n := n / 4; EXECUTE 'SELECT round($1 * $1, 6)' INTO t USING n",
     "DECLARE s stock; BEGIN SELECT * INTO s FROM stock; s.price := 1 / 3.00000000000000000000000000; t := s.price; END",
+    # A variable keeps its sign and its type in a statement.
+    "k := -k; n := -n; SELECT concat_ws(' ', -k, - -k, -n, id - k) INTO t FROM stock",
+    "k := -k; UPDATE stock SET amount = -k; SELECT amount INTO t FROM stock",
+    "DECLARE w BIGINT := 5; BEGIN SELECT coalesce(w, 0) * 2000000000 + greatest(w, id) INTO t FROM stock; END",
+    "DECLARE w BIGINT := 5; BEGIN SELECT v * 2000000000 INTO t FROM (SELECT w AS v FROM stock LIMIT w) s; END",
+    "DECLARE s SMALLINT := 17; BEGIN SELECT (s << 12) || ' ' || pg_typeof(s) INTO t FROM stock; END",
+    "SELECT concat(c, '/', to_jsonb(c), c LIKE 'ab') INTO t FROM stock",
+    "SELECT framed('ab') || framed(code) || framed() INTO t FROM stock",
     "k := sneaky()",
     "t := either(k = 7, 0, 1 / (k - 7))",
     "t := former(k, 1 / (k - 7))",

@@ -11,7 +11,6 @@ use crate::relation::{AggregateCall, Computed, Output, SortKey, WindowCall};
 use crate::scope::Clause;
 use crate::{Binder, RoutineDescription};
 use model::{Error, Result, sqlstate};
-use scalar::order::check_comparable;
 use scalar::table::Kind;
 use scalar::{Base, ColumnId, Expr, Type, builtins};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments};
@@ -79,7 +78,7 @@ impl<'a> Binder<'a> {
         }
         let order = self.sort_keys(order)?;
         if is_distinct {
-            check_distinct(&values, &order)?;
+            self.check_distinct(&values, &order)?;
         }
         values.extend(values.is_empty().then(|| Expr::boolean(true)));
         let row = self.record(values.into_iter().map(|value| Output { name: String::new(), value }).collect())?;
@@ -158,7 +157,7 @@ impl<'a> Binder<'a> {
         within_group.iter_mut().zip(ordered).for_each(|(key, value)| key.value = value);
         let order = if within_group.is_empty() { self.sort_keys(order)? } else { within_group };
         if is_distinct {
-            check_distinct(&arguments, &order)?;
+            self.check_distinct(&arguments, &order)?;
         }
         Ok((AggregateCall { entry, arguments, is_distinct, order, filter: self.filter_of(function)? }, ty))
     }
@@ -215,16 +214,18 @@ impl<'a> Binder<'a> {
         self.level.windows.push(Computed { column, value });
         Ok(self.column(column))
     }
-}
 
-fn check_distinct(arguments: &[Expr], order: &[SortKey]) -> Result<()> {
-    // The overload may have added a cast to the argument.
-    let is_listed = |key: &SortKey| {
-        arguments.iter().any(|it| *it == key.value || it.cast_operand().is_some_and(|operand| *operand == key.value))
-    };
-    if !order.iter().all(is_listed) {
-        let message = "in an aggregate with DISTINCT, the keys of ORDER BY must be among the arguments";
-        return Err(invalid(sqlstate::INVALID_COLUMN_REFERENCE, message));
+    fn check_distinct(&self, arguments: &[Expr], order: &[SortKey]) -> Result<()> {
+        // The overload may have added a cast to the argument.
+        let is_listed = |key: &SortKey| {
+            arguments
+                .iter()
+                .any(|it| *it == key.value || it.cast_operand().is_some_and(|operand| *operand == key.value))
+        };
+        if !order.iter().all(is_listed) {
+            let message = "in an aggregate with DISTINCT, the keys of ORDER BY must be among the arguments";
+            return Err(invalid(sqlstate::INVALID_COLUMN_REFERENCE, message));
+        }
+        arguments.iter().try_for_each(|argument| self.check_comparable(&argument.ty))
     }
-    arguments.iter().try_for_each(|argument| check_comparable(&argument.ty))
 }

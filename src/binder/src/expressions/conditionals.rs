@@ -31,7 +31,9 @@ impl<'a> Binder<'a> {
         for ast::CaseWhen { condition, result } in branches {
             operands.push(match &subject {
                 Some(subject) => {
-                    self.expr(condition).and_then(|value| self.operator("=", [subject_of(subject), value]))?
+                    let mut pair = [subject_of(subject), self.expr(condition)?];
+                    self.read_strings_beside_number(&mut pair, "WHEN")?;
+                    self.operator("=", pair)?
                 }
                 None => self.condition(condition, "WHEN")?,
             });
@@ -50,14 +52,18 @@ impl<'a> Binder<'a> {
         self.refuse_set_calls(&case, "CASE").map(|()| case)
     }
 
+    /// With a lenient catalog, the conditional forms compare a string with a number as numbers.
+    fn read_strings_beside_number(&mut self, values: &mut [Expr], form: &str) -> Result<()> {
+        let has_number = values.iter().any(|it| it.ty.category() == Type::INT4.category());
+        if has_number { self.mix_with_strings(values.iter_mut().collect(), form) } else { Ok(()) }
+    }
+
     /// Binds one of `CONDITIONALS`.
     pub(super) fn conditional(&mut self, name: &str, mut values: Vec<Expr>) -> Result<Expr> {
         let form = name.to_uppercase();
         let wrong_count = || malformed(format!("{form} has a wrong number of arguments"));
         if name == "nullif" {
-            if values.iter().any(|it| it.ty.category() == Type::INT4.category()) {
-                self.mix_with_strings(values.iter_mut().collect(), &form)?;
-            }
+            self.read_strings_beside_number(&mut values, &form)?;
             return self.nullif(values.try_into().map_err(|_| wrong_count())?);
         }
         if values.is_empty() {
@@ -69,7 +75,7 @@ impl<'a> Binder<'a> {
             let coalesce = Expr::new(Operation::Coalesce, values, ty);
             return self.refuse_set_calls(&coalesce, &form).map(|()| coalesce);
         }
-        scalar::order::check_comparable(&ty)?;
+        self.check_comparable(&ty)?;
         syntax_call(&format!("{name}(any)"), values, ty)
     }
 

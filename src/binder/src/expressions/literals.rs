@@ -37,7 +37,9 @@ pub fn signed_number(mut expr: &ast::Expr) -> Option<Result<Expr>> {
     let ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, false), span }) = expr else {
         return None;
     };
-    Some(number(&format!("{}{digits}", if is_negative { "-" } else { "" })).map_err(at(*span)))
+    // The literal that replaces a variable or a parameter has a sign of its own.
+    let (digits, has_sign) = digits.strip_prefix('-').map_or((digits.as_str(), false), |digits| (digits, true));
+    Some(number(&format!("{}{digits}", if is_negative != has_sign { "-" } else { "" })).map_err(at(*span)))
 }
 
 impl<'a> Binder<'a> {

@@ -2,7 +2,8 @@
 //!
 //! 1. The lenient entries of the name.
 //! 2. All its entries, with the *lenient conversions* of `cost`, such as a `bigint` for an `integer`.
-//! 3. Both again, with text for UUIDs, JSON and enums, and with the type of an array's elements for the values beside it.
+//! 3. Both again, with text for UUIDs, JSON and enums, with the type of an array's elements for the values beside it,
+//!    and with the common type of two arrays.
 //!
 //! Arguments without a type that leave a call ambiguous, as in `-$1`, get the first of `ASSUMED_TYPES` that fits.
 
@@ -11,7 +12,7 @@ use super::{
     Arguments, Candidate, Resolved, array_constructor, resolve_call, resolve_function, resolve_operator, syntax_call,
 };
 use crate::Binder;
-use crate::coercion::{can_coerce, is_implicit};
+use crate::coercion::{can_coerce, implicit_common_type, is_implicit};
 use crate::expressions::untyped;
 use model::{Code, Result, Value, sqlstate};
 use scalar::table::{CastContext, Kind, Pattern, Volatility};
@@ -149,6 +150,12 @@ fn among_entries(name: &str, is_operator: bool, arguments: &Arguments) -> Result
 }
 
 fn with_texts_or_elements(name: &str, types: &[&Type]) -> Vec<Type> {
+    if let [first, second] = types
+        && first.element().and(second.element()).is_some()
+        && let Some(common) = implicit_common_type(types.iter().copied())
+    {
+        return vec![common; 2];
+    }
     let element = types.first().and_then(|array| array.element()).filter(|_| name == "array_remove");
     let is_comparison = matches!(name, "=" | "<>" | "<" | "<=" | ">" | ">=");
     let readable = types.iter().find(|ty| is_read_from_strings(ty));

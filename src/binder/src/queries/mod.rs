@@ -26,7 +26,6 @@ use crate::scope::{Clause, FromItem};
 use crate::writes::{start_of, written_statement};
 use model::Result;
 use order::Tail;
-use scalar::order::check_comparable;
 use scalar::{Field, Type};
 use sqlparser::ast::{self, SetExpr, SetQuantifier};
 
@@ -155,7 +154,7 @@ impl<'a> Binder<'a> {
         for (left, right) in left.outputs.iter_mut().zip(&mut right.outputs) {
             let ty = self.unify([&mut left.value, &mut right.value], form)?;
             if compares_rows {
-                check_comparable(&ty)?;
+                self.check_comparable(&ty)?;
             }
             fields.push(Field { name: left.name.clone(), ty });
         }

@@ -8,7 +8,7 @@ use crate::expressions::without_parentheses;
 use crate::relation::{SortKey, Step};
 use crate::scope::{Clause, exposed_columns, find_column, folded};
 use model::{Result, Value, sqlstate};
-use scalar::{Expr, Type};
+use scalar::{Base, Expr, Type};
 use sql_syntax::search_and_cycle::traversals;
 use sqlparser::ast::{self, LimitClause, OrderByKind};
 
@@ -104,8 +104,18 @@ fn is_literal(key: &ast::Expr) -> bool {
 impl<'a> Binder<'a> {
     /// Checks a key by which rows are sorted or grouped.
     pub(crate) fn comparable(&mut self, key: Expr) -> Result<Expr> {
-        scalar::order::check_comparable(&key.ty)?;
+        self.check_comparable(&key.ty)?;
         self.with_known_type(key)
+    }
+
+    /// Like `scalar::order::check_comparable`, but a lenient catalog compares JSON by its text.
+    pub(crate) fn check_comparable(&self, ty: &Type) -> Result<()> {
+        match ty {
+            Type::Base(Base::JSON, _) if self.catalog.is_lenient() => Ok(()),
+            Type::Array(element) => self.check_comparable(element),
+            Type::Record(fields) => fields.iter().try_for_each(|field| self.check_comparable(&field.ty)),
+            _ => scalar::order::check_comparable(ty),
+        }
     }
 
     /// Binds the ORDER BY of a window or an aggregate, which cannot name outputs.

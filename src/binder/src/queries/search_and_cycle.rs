@@ -15,7 +15,6 @@ use crate::errors::{invalid, malformed, unsupported};
 use crate::overloads::{array_constructor, syntax_call, syntax_entry};
 use crate::relation::{Output, Query, Relation, Source, Step};
 use model::{Error, Result, Value, sqlstate};
-use scalar::order::check_comparable;
 use scalar::{ColumnId, Expr, Field, Operation, Type};
 use sql_syntax::search_and_cycle::{Traversal, TraversalKind};
 use sqlparser::ast::{self, SetExpr};
@@ -112,8 +111,9 @@ impl Binder<'_> {
                 TraversalKind::BreadthFirst => Kind::BreadthFirst,
                 TraversalKind::Cycle { found, otherwise } => {
                     let (mut found, mut otherwise) = (self.cycle_mark(&found)?, self.cycle_mark(&otherwise)?);
-                    check_comparable(&self.unify([&mut found, &mut otherwise], "CYCLE")?)?;
-                    key.iter().try_for_each(|position| check_comparable(&fields[*position].ty))?;
+                    let mark = self.unify([&mut found, &mut otherwise], "CYCLE")?;
+                    self.check_comparable(&mark)?;
+                    key.iter().try_for_each(|position| self.check_comparable(&fields[*position].ty))?;
                     Kind::Cycle { found, otherwise }
                 }
             };

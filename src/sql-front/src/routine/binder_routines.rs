@@ -76,6 +76,8 @@ impl DescribedRoutines {
         }
         let parameter = |it: &Parameter| -> Result<RoutineParameter> {
             let ty = operand_type(it.ty);
+            // The length of a parameter must not pad its argument.
+            let ty = if ty.element().unwrap_or(&ty).base() == Base::BPCHAR { ty.without_modifier() } else { ty };
             let default = || self.bind_default(&written_default(routine, it, schema)?, &ty, catalog, style);
             Ok(RoutineParameter {
                 name: it.name.clone(),
@@ -203,6 +205,9 @@ fn written_default(routine: &Routine, parameter: &Parameter, schema: &dyn Schema
         Some(value) if matches!(parameter.ty.scalar(), ColumnType::Decimal { .. }) && schema.uses_binder() => {
             let value = settle(value.clone(), &unconstrained_type(parameter.ty));
             Ok(literal::expression(&*as_operand(Cow::Owned(value), parameter.ty)?))
+        }
+        Some(value) if matches!(parameter.ty, ColumnType::Char { .. }) && schema.uses_binder() => {
+            Ok(literal::expression(&settle(value.clone(), &unconstrained_type(parameter.ty))))
         }
         _ => stored_default(routine, parameter, schema),
     }

@@ -1,7 +1,8 @@
 //! Preserves the types of procedure variables in statements that the engine runs. A variable becomes a literal there,
-//! and some literals lose their type: NULL, JSON, UUIDs, and a small BIGINT in arithmetic. These get a CAST.
+//! and some literals lose their type: NULL, JSON, UUIDs, and a small BIGINT. These get a CAST.
 //!
-//! All others stay plain literals, which the planner needs in window frames and as some arguments of functions.
+//! All others stay plain literals, with which statements on keys are recognised. Without the binder, a BIGINT gets its
+//! CAST only in arithmetic, because the planner needs a literal in window frames and as some arguments of functions.
 
 use crate::dml::SourceCasts;
 use crate::expand::calls::arguments_in_from;
@@ -14,7 +15,7 @@ use model::{ColumnType, Result, Table, Value};
 use sql_cluster::Schema;
 use sql_syntax::walk::{self, RewritingVisitor};
 use sql_syntax::{Name, literal};
-use sqlparser::ast::{BinaryOperator, Expr, TableFactor};
+use sqlparser::ast::{BinaryOperator, Expr, LimitClause, Query, TableFactor};
 
 /// The statement with a CAST around each variable whose value would lose its type.
 pub(crate) fn with_variable_casts(
@@ -23,7 +24,7 @@ pub(crate) fn with_variable_casts(
     values: &[Value],
     schema: &dyn Schema,
 ) -> Result<Statement> {
-    let mut casts = Casts { types, values, usages: Vec::new(), uses_binder: schema.uses_binder() };
+    let mut casts = Casts::new(types, values, Vec::new(), schema);
     let mut statement = statement.clone();
     let inner = match &mut statement {
         Statement::Explain { statement, .. } => &mut **statement,
@@ -51,7 +52,7 @@ pub(crate) fn cast_overloaded_arguments(
     if schema.routines_named(&call.name.text).len() < 2 {
         return Ok(());
     }
-    let mut casts = Casts { types, values, usages: vec![Usage::Argument], uses_binder: schema.uses_binder() };
+    let mut casts = Casts::new(types, values, vec![Usage::Argument], schema);
     let arguments = call.arguments.iter_mut().map(|(_, value)| value);
     arguments
         .filter(|value| variable_of_placeholder(value).is_some())
@@ -149,10 +150,37 @@ struct Casts<'a> {
     values: &'a [Value],
     /// How each enclosing expression uses its operands, innermost last.
     usages: Vec<Usage>,
+    /// For each enclosing query, its LIMIT if that is set aside during the walk.
+    limits: Vec<Option<LimitClause>>,
     uses_binder: bool,
 }
 
+impl<'a> Casts<'a> {
+    fn new(types: &'a [ColumnType], values: &'a [Value], usages: Vec<Usage>, schema: &dyn Schema) -> Self {
+        Self { types, values, usages, limits: Vec::new(), uses_binder: schema.uses_binder() }
+    }
+}
+
+/// Whether each count is a literal or a variable. Only without a CAST is that a parameter of a cached plan.
+fn has_plain_counts(clause: &LimitClause) -> bool {
+    let LimitClause::LimitOffset { limit, offset, .. } = clause else { return false };
+    limit.iter().chain(offset.as_ref().map(|offset| &offset.value)).all(|count| matches!(count, Expr::Value(_)))
+}
+
 impl RewritingVisitor for Casts<'_> {
+    fn enter_query(&mut self, query: &mut Query) -> Result<()> {
+        let limit = query.limit_clause.take_if(|clause| self.uses_binder && has_plain_counts(clause));
+        self.limits.push(limit);
+        Ok(())
+    }
+
+    fn leave_query(&mut self, query: &mut Query) -> Result<()> {
+        if let Some(limit) = self.limits.pop().flatten() {
+            query.limit_clause = Some(limit);
+        }
+        Ok(())
+    }
+
     /// Does for a call in FROM what `Usage::Argument` does in an expression.
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         for argument in arguments_in_from(factor) {
@@ -199,6 +227,11 @@ impl RewritingVisitor for Casts<'_> {
         let place = self.usages.last().copied();
         let is_lost = match ty {
             ColumnType::SmallInt | ColumnType::BigInt | ColumnType::Unsigned if place == Some(Usage::Argument) => true,
+            ColumnType::SmallInt | ColumnType::BigInt | ColumnType::Unsigned | ColumnType::Char { .. }
+                if self.uses_binder && place != Some(Usage::Comparison) =>
+            {
+                true
+            }
             ColumnType::Char { .. } if place == Some(Usage::PaddedComparison) => true,
             // Cast a string variable only if it is NULL and outside a comparison. In a comparison it must take the
             // other side's type, as a quoted literal does.

@@ -340,6 +340,7 @@ isolation-specs: deps-python build ## compare with PostgreSQL on its isolation s
 
 regression-files: deps-python build ## the same on its regression files; POSTGRES_SOURCES=folder
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.regression_files $(abspath $(POSTGRES_SOURCES))/src/test/regress/sql
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.unadapted_files $(abspath $(POSTGRES_SOURCES))/src/test/regress
 
 # Decoders to fuzz (all by default), such as DECODERS='frames texts'.
 DECODERS ?=

@@ -12,7 +12,7 @@ use model::{ColumnType, Error, Result};
 use std::sync::{Arc, OnceLock};
 use zones::TimeZone;
 
-/// What an expression computes. Two with equal plans have the same values.
+/// The plan of an expression. Expressions with equal plans have the same values.
 #[derive(PartialEq)]
 pub enum Plan<'a> {
     Light(&'a Expr),

@@ -36,6 +36,7 @@ pub mod location;
 pub mod msgpack;
 pub mod namespace;
 pub mod nested;
+pub mod numeric;
 pub mod options;
 pub mod precision;
 mod primary_key;

@@ -1,6 +1,7 @@
 //! The errors that functions of several families raise.
 
 use crate::Type;
+pub use model::numeric::division_by_zero;
 use model::{Code, Error, Result, budget, sqlstate};
 
 /// The maximum size of a computed value.
@@ -37,11 +38,6 @@ pub fn invalid_parameter(message: impl Into<String>) -> Error {
 #[cold]
 pub fn out_of_range(ty: &Type) -> Error {
     data_error(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("{ty} out of range"))
-}
-
-#[cold]
-pub fn division_by_zero() -> Error {
-    Error::new(Code::DivisionByZero, "division by zero")
 }
 
 #[cold]

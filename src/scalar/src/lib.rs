@@ -13,7 +13,6 @@ pub mod expr;
 mod functions;
 pub mod hash;
 pub mod jsonpath;
-pub mod numeric;
 pub mod object_names;
 pub mod order;
 pub mod posix;
@@ -29,6 +28,6 @@ pub mod types;
 
 pub use expr::{ColumnId, Expr, Operation};
 pub use functions::builtins;
-pub use numeric::Numeric;
+pub use model::numeric::{self, Numeric};
 pub use table::Entry;
 pub use types::{Base, Field, Modifier, Type};

@@ -4,8 +4,8 @@
 
 use super::arithmetic::words;
 use super::{Finite, Rounding, power_of_ten};
-use model::Result;
-use model::budget::Meter;
+use crate::Result;
+use crate::budget::Meter;
 use num_bigint::BigInt;
 use std::f64::consts::LOG2_10;
 

@@ -12,10 +12,9 @@ mod text;
 mod undefined;
 
 pub use rounding::Rounding;
-pub(crate) use undefined::Undefined;
+pub use undefined::Undefined;
 
-use crate::errors::data_error;
-use model::{Error, Result, sqlstate};
+use crate::{Code, Error, Result, sqlstate};
 use num_bigint::{BigInt, Sign};
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -52,6 +51,16 @@ fn power_of_ten(exponent: u32) -> BigInt {
 /// than the scale of the operands.
 fn inexact_scale(exponent: i32, operand_scale: u32) -> u32 {
     u32::try_from(SIGNIFICANT_DIGITS_MIN - exponent).unwrap_or(0).max(operand_scale).min(INEXACT_SCALE_MAX)
+}
+
+#[cold]
+fn data_error(sqlstate: &str, message: impl Into<String>) -> Error {
+    Error::precise(Code::ValueOutOfRange, sqlstate, message)
+}
+
+#[cold]
+pub fn division_by_zero() -> Error {
+    Error::new(Code::DivisionByZero, "division by zero")
 }
 
 #[cold]
@@ -140,7 +149,7 @@ impl Finite {
         const SHORT_BITS_MAX: u64 = 4_096;
         if self.unscaled.bits() > SHORT_BITS_MAX {
             // A product of two such numbers takes a step for each pair of their words.
-            model::budget::check_after((self.unscaled.bits() as usize / 128).pow(2))?;
+            crate::budget::check_after((self.unscaled.bits() as usize / 128).pow(2))?;
         }
         // A digit takes more than three bits, and bits are cheaper to count.
         if self.unscaled.bits() / 3 >= WHOLE_DIGITS_MAX.into() && self.exponent() >= Some(WHOLE_DIGITS_MAX as i32) {

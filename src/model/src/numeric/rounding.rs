@@ -1,8 +1,8 @@
 //! Changes the scale of a NUMERIC.
 
+use super::data_error;
 use super::{Finite, Numeric, SCALE_MAX, WHOLE_DIGITS_MAX, power_of_ten};
-use crate::errors::data_error;
-use model::{Result, sqlstate};
+use crate::{Result, sqlstate};
 use num_bigint::{BigInt, BigUint, Sign};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,8 +4,8 @@
 
 use super::GROUP_DIGITS;
 use super::arithmetic::{FirstGroup, quotient_scale};
-use model::Decimal;
-use model::decimal::DIGITS_MAX;
+use crate::Decimal;
+use crate::decimal::DIGITS_MAX;
 
 static POWERS_OF_TEN: [i128; DIGITS_MAX + 1] = {
     let mut powers = [1; DIGITS_MAX + 1];

@@ -1,8 +1,8 @@
 //! The errors for an argument outside the domain of a function, which floats and NUMERIC share.
 
-use crate::errors::data_error;
-use model::Error;
-use model::sqlstate::{INVALID_ARGUMENT_FOR_LOGARITHM, INVALID_ARGUMENT_FOR_POWER_FUNCTION};
+use super::data_error;
+use crate::Error;
+use crate::sqlstate::{INVALID_ARGUMENT_FOR_LOGARITHM, INVALID_ARGUMENT_FOR_POWER_FUNCTION};
 
 #[derive(Clone, Copy)]
 pub enum Undefined {

@@ -1,7 +1,7 @@
 //! Reads and prints a NUMERIC.
 
 use super::{Finite, Numeric, SCALE_MAX, WHOLE_DIGITS_MAX, overflow, power_of_ten};
-use model::{Code, Error, Result, sqlstate};
+use crate::{Code, Error, Result, sqlstate};
 use num_bigint::{BigInt, Sign};
 use std::fmt;
 
@@ -10,7 +10,7 @@ impl std::str::FromStr for Numeric {
 
     fn from_str(text: &str) -> Result<Self> {
         let invalid = || {
-            let message = format!("invalid input syntax for type numeric: {}", model::text::quoted(text));
+            let message = format!("invalid input syntax for type numeric: {}", crate::text::quoted(text));
             Error::precise(Code::WrongType, sqlstate::INVALID_TEXT_REPRESENTATION, message)
         };
         let signed = text.trim_ascii();

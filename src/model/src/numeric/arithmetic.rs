@@ -3,9 +3,9 @@
 //! All fail with `ValueOutOfRange` if the result has too many digits, and with the errors of the statement's budget.
 
 use super::{Finite, GROUP_DIGITS, Numeric, Rounding, SCALE_MAX, inexact_scale, overflow, power_of_ten};
-use crate::errors::{data_error, division_by_zero};
-use model::budget::Meter;
-use model::{Result, sqlstate};
+use super::{data_error, division_by_zero};
+use crate::budget::Meter;
+use crate::{Result, sqlstate};
 use num_bigint::{BigInt, Sign};
 
 /// The factorial of the next number has too many digits.

@@ -8,8 +8,8 @@ use super::{
     Finite, GROUP_DIGITS, INEXACT_SCALE_MAX, Numeric, Rounding, Undefined, WHOLE_DIGITS_MAX, fixed_point,
     inexact_scale, overflow, power_of_ten,
 };
-use model::Result;
-use model::budget::Meter;
+use crate::Result;
+use crate::budget::Meter;
 use num_bigint::BigInt;
 use std::cmp::Ordering;
 use std::f64::consts::{LN_10, LOG10_2, LOG10_E};
@@ -205,7 +205,7 @@ fn integer_sqrt(square: &BigInt) -> Result<BigInt> {
     // More than half of the estimate's bits are right, so one step of Newton's method leaves an excess of at most 1.
     let shift = square.bits() / 4 - 2;
     let estimate = integer_sqrt(&(square >> (2 * shift)))? << shift;
-    model::budget::check_after((square.bits() as usize / 128).pow(2))?;
+    crate::budget::check_after((square.bits() as usize / 128).pow(2))?;
     let root = (square / &estimate + estimate) >> 1u8;
     Ok(if &root * &root > *square { root - 1 } else { root })
 }

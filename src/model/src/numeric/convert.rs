@@ -1,10 +1,14 @@
 //! Converts a NUMERIC from and to the other kinds of numbers.
 
-use super::{Finite, Numeric, Rounding, narrow};
-use crate::Base;
-use crate::errors::{out_of_range, unsupported};
-use model::{Decimal, Result};
+use super::{Finite, Numeric, Rounding, data_error, narrow};
+use crate::{Code, Decimal, Error, Result, sqlstate};
+use std::fmt::Display;
 use std::str::FromStr;
+
+#[cold]
+fn out_of_range(ty: impl Display) -> Error {
+    data_error(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("{ty} out of range"))
+}
 
 impl From<i64> for Numeric {
     fn from(integer: i64) -> Self {
@@ -20,7 +24,7 @@ impl From<Decimal> for Numeric {
 
 impl Numeric {
     /// Keeps the first `digits` digits of a float, without zeros at the end of the fraction.
-    pub(crate) fn from_float(float: f64, digits: u32) -> Result<Self> {
+    pub fn from_float(float: f64, digits: u32) -> Result<Self> {
         Ok(format!("{float:.*e}", digits as usize - 1).parse::<Self>()?.trim_scale())
     }
 
@@ -33,26 +37,28 @@ impl Numeric {
     /// The nearest integer. `ty` is the name of `T` in messages.
     ///
     /// Errors: `ValueOutOfRange`; `Unsupported` unless the number is finite.
-    pub fn to_integer<T: TryFrom<i64>>(&self, ty: Base) -> Result<T> {
-        let Self::Finite(finite) = self else { return Err(unsupported(format_args!("a cast of {self} to {ty}"))) };
+    pub fn to_integer<T: TryFrom<i64>>(&self, ty: impl Display) -> Result<T> {
+        let Self::Finite(finite) = self else {
+            return Err(Error::new(Code::Unsupported, format!("a cast of {self} to {ty} is not supported")));
+        };
         let integer = i64::try_from(finite.round(0, Rounding::Nearest).unscaled).ok();
-        integer.and_then(|integer| integer.try_into().ok()).ok_or_else(|| out_of_range(&ty.into()))
+        integer.and_then(|integer| integer.try_into().ok()).ok_or_else(|| out_of_range(ty))
     }
 
     /// The nearest float.
     ///
     /// Errors: `ValueOutOfRange` if a finite number has none.
     pub fn to_f64(&self) -> Result<f64> {
-        self.to_decimal().and_then(narrow::to_f64).map_or_else(|| self.to_float(Base::FLOAT8), Ok)
+        self.to_decimal().and_then(narrow::to_f64).map_or_else(|| self.to_float("double precision"), Ok)
     }
 
     /// Like `to_f64`, whose result would be rounded twice if it were narrowed.
     pub fn to_f32(&self) -> Result<f32> {
-        self.to_float(Base::FLOAT4)
+        self.to_float("real")
     }
 
-    fn to_float<T: FromStr + Copy + Into<f64>>(&self, ty: Base) -> Result<T> {
+    fn to_float<T: FromStr + Copy + Into<f64>>(&self, ty: &str) -> Result<T> {
         let fits = |float: f64| float.is_finite() == self.is_finite() && (float == 0.0) == self.is_zero();
-        self.to_string().parse::<T>().ok().filter(|float| fits((*float).into())).ok_or_else(|| out_of_range(&ty.into()))
+        self.to_string().parse::<T>().ok().filter(|float| fits((*float).into())).ok_or_else(|| out_of_range(ty))
     }
 }

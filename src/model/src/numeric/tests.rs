@@ -1,8 +1,8 @@
 //! Properties of NUMERIC. The binder's recorded expressions compare its results with PostgreSQL's.
 
 use super::{Finite, Numeric, Rounding, narrow, power_of_ten};
-use model::budget::Budget;
-use model::{Decimal, Result};
+use crate::budget::Budget;
+use crate::{Decimal, Result};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::time::Instant;

@@ -61,6 +61,8 @@ pub const FORMAT_20: Format = Format(20);
 pub const FORMAT_WITH_SORT_KEYS: Format = Format(21);
 /// The first format in which the binder plans the statements and the definitions of the PostgreSQL port.
 pub const FORMAT_WITH_BINDER: Format = Format(22);
+/// Columns of NUMERIC with any number of digits, and infinite dates and timestamps.
+pub const FORMAT_WITH_WIDE_NUMBERS: Format = Format(23);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -322,6 +324,7 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.needs_format_23() => FORMAT_WITH_WIDE_NUMBERS,
             Op::SchemaPrepare { change, .. } if change.needs_format_22() => FORMAT_WITH_BINDER,
             Op::SchemaPrepare { change, .. } if change.needs_format_21() => FORMAT_WITH_SORT_KEYS,
             Op::SchemaPrepare { change, .. } if change.needs_format_20() => FORMAT_20,

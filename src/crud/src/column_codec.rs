@@ -6,7 +6,7 @@
 
 use crate::json;
 use model::msgpack::Reader;
-use model::types::TypeSpelling;
+use model::types::{DECIMAL_PRECISION_MAX, TypeSpelling};
 use model::{Code, ColumnType, Comparand, Decimal, Error, Result, Value, decimal, sqlstate, text};
 use std::cmp::Ordering;
 
@@ -32,7 +32,11 @@ impl ColumnCodec {
 
     /// Whether the encoding sent to clients differs from the stored one.
     pub fn is_converted_for_clients(self) -> bool {
-        self.ty.is_temporal() || matches!(self.ty, ColumnType::Decimal { scale: 2.., .. } | ColumnType::Array(_))
+        self.ty.is_temporal()
+            || matches!(
+                self.ty,
+                ColumnType::Decimal { scale: 2.., .. } | ColumnType::Numeric { .. } | ColumnType::Array(_)
+            )
     }
 
     /// Whether Tarantool's field type admits values that the column does not, so that a row must be checked again after
@@ -133,6 +137,9 @@ impl ColumnCodec {
             Real => bytes != NEGATIVE_ZERO && double(bytes).is_some_and(|d| f64::from(d as f32) == d),
             Decimal { precision, scale } => {
                 decimal_of(bytes).is_some_and(|d| d.scale == scale && d.fit(precision, scale).is_some())
+            }
+            Numeric { digits } => {
+                digits.is_none() && decimal_of(bytes).is_some_and(|d| d.fit(DECIMAL_PRECISION_MAX, d.scale).is_some())
             }
             Text => is_text(marker) && Reader::new(bytes).str().map(|_| true)?,
             // A string has no more characters than bytes, so the byte length is a sufficient check.

@@ -20,6 +20,10 @@ pub fn compare(ty: ColumnType, a: &[u8], b: &[u8]) -> Ordering {
             (a, b) => a.is_some().cmp(&b.is_some()),
         },
         Decimal { .. } => decimal_of(a).cmp(&decimal_of(b)),
+        Numeric { .. } => match (decimal_of(a), decimal_of(b)) {
+            (None, None) => text(a).cmp(text(b)),
+            (a, b) => a.is_none().cmp(&b.is_none()).then(a.cmp(&b)),
+        },
         // One byte each: 0xc2 is false, 0xc3 true.
         Boolean => a.cmp(b),
         Char { .. } | Varchar { .. } | Text | Json | model::canonical_text_types!() => text(a).cmp(text(b)),
@@ -39,7 +43,8 @@ pub fn is_same_value(ty: ColumnType, a: &[u8], b: &[u8]) -> bool {
     // Both sides are normalized, so that a value is never found changed only because a statement has printed it again.
     let normal = |stored: &[u8]| Value::read_stored(&mut Reader::new(stored), ty).and_then(|it| it.coerce(ty)).ok();
     let has_equal_forms = matches!(ty, ColumnType::Interval | ColumnType::Jsonb);
-    a == b || (compare(ty, a, b).is_eq() && (!has_equal_forms || normal(a) == normal(b)))
+    let scale = |stored: &[u8]| decimal_of(stored).filter(|_| ty == ColumnType::NUMERIC).map(|it| it.scale);
+    a == b || (scale(a) == scale(b) && compare(ty, a, b).is_eq() && (!has_equal_forms || normal(a) == normal(b)))
 }
 
 /// Sorts NaN after all numbers and equal to itself. Indexes never contain NaN.

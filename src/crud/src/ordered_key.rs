@@ -14,6 +14,8 @@ use model::{ColumnType, Decimal, Error, Result, Value};
 
 const NULL: u8 = 0;
 const VALUE: u8 = 1;
+/// Follows the signs of decimals, because box puts strings after all numbers.
+const WIDE_NUMBER: u8 = 3;
 /// Sorts after the first byte of every value, so a prefix followed by it is above all keys with that prefix.
 pub const AFTER_ALL: u8 = 2;
 const NIL: &[u8] = &[0xc0];
@@ -94,6 +96,13 @@ pub fn append(ty: ColumnType, value: &[u8], out: &mut Vec<u8>) {
             out.extend(if bits >> 63 == 0 { bits | 1 << 63 } else { !bits }.to_be_bytes());
         }
         Decimal { .. } => append_decimal(decimal_of(value).unwrap_or(model::Decimal::new(0, 0)), out),
+        Numeric { .. } => match decimal_of(value) {
+            Some(decimal) => append_decimal(decimal, out),
+            None => {
+                out.push(WIDE_NUMBER);
+                append_bytes(text(value), out);
+            }
+        },
         Boolean | Uuid | Array(_) => out.extend_from_slice(value),
         // No key can contain JSON, JSONB, intervals or arrays.
         Char { .. } | Varchar { .. } | Text | Json | Jsonb | Interval | model::canonical_text_types!() => {
@@ -128,7 +137,9 @@ fn take_value(ty: ColumnType, key: &mut &[u8]) -> Option<Value> {
             let bits = u64::from_be_bytes(key.split_off(..8)?.try_into().ok()?);
             return Some(Value::Double(f64::from_bits(if bits >> 63 == 1 { bits ^ 1 << 63 } else { !bits })));
         }
-        Decimal { .. } => return take_decimal(key).map(Value::Decimal),
+        // `WIDE_NUMBER` takes the place of the byte before a string.
+        Numeric { .. } if key.first() == Some(&WIDE_NUMBER) => return take_value(Text, key),
+        Decimal { .. } | Numeric { .. } => return take_decimal(key).map(Value::Decimal),
         Boolean | Uuid | Array(_) => {
             let length = Reader::new(key).raw().ok()?.len();
             stored.extend_from_slice(key.split_off(..length)?);

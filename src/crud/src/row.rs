@@ -10,6 +10,7 @@ use crate::layout::Layout;
 use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Error, Result, TierBuckets, Tiering, Value};
 use std::cmp::Ordering;
+use std::sync::atomic::{self, AtomicBool};
 
 /// Writes rows and keys of one table. `bucket_count` is the tier's; 0 for a global table.
 #[derive(Clone, Copy, Debug)]
@@ -153,7 +154,7 @@ impl<'a> RowWriter<'a> {
             (Some(_), Value::Double(number)) if number.is_nan() && self.layout.is_indexed(position) => {
                 Err(nan_in_index(self.layout, position))
             }
-            (Some(_), _) => Ok(()),
+            (Some(_), value) => check_infinity(value).map_err(|error| with_column_name(self.layout, position, error)),
         }
     }
 
@@ -315,7 +316,28 @@ impl<'a> RowWriter<'a> {
 pub(crate) fn write_column(layout: &Layout, position: usize, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<()> {
     let start = out.len();
     layout.codecs[position].write(reader, out).map_err(|error| with_column_name(layout, position, error))?;
+    let ty = layout.codecs[position].ty;
+    if ty.scalar().is_temporal() && !ARE_INFINITIES_STORABLE.load(atomic::Ordering::Relaxed) {
+        check_infinity(&Value::read_stored(&mut Reader::new(&out[start..]), ty)?)
+            .map_err(|error| with_column_name(layout, position, error))?;
+    }
     check_nan(layout, position, &out[start..])
+}
+
+static ARE_INFINITIES_STORABLE: AtomicBool = AtomicBool::new(false);
+
+/// Lets this process write infinite dates and timestamps, once all instances can read them.
+pub fn enable_infinities() {
+    ARE_INFINITIES_STORABLE.store(true, atomic::Ordering::Relaxed);
+}
+
+#[inline]
+fn check_infinity(value: &Value) -> Result<()> {
+    if ARE_INFINITIES_STORABLE.load(atomic::Ordering::Relaxed) || !value.has_infinite_time() {
+        return Ok(());
+    }
+    let error = Error::new(Code::Unsupported, "an infinite date or timestamp needs cluster format 23");
+    Err(error.with_hint("upgrade all instances"))
 }
 
 /// Errors: `ValueOutOfRange` when this is NaN in its stored form, and an index has the column.

@@ -135,13 +135,13 @@ fn operand(layout: &Layout, position: usize, cell: ColumnCodec, value: Value, ou
     let value = match (cell.ty, value) {
         (ty, Value::Text(digits)) if ty.is_integer() => text::read(&digits, T::BigInt)?,
         (T::Real | T::Double, Value::Text(digits)) => text::read(&digits, T::Double)?,
-        (T::Decimal { .. }, Value::Text(digits)) => {
+        (T::Decimal { .. } | T::Numeric { .. }, Value::Text(digits)) => {
             Value::Decimal(digits.trim().parse().map_err(|_| text::invalid_input(&digits, cell.ty))?)
         }
         (ty, value @ Value::Integer(_)) if ty.is_integer() => value,
         (T::Real | T::Double, value) => value.coerce(T::Double)?,
-        (T::Decimal { .. }, value @ (Value::Integer(_) | Value::Decimal(_))) => value,
-        (T::Decimal { .. }, Value::Double(d)) => Value::Decimal(d.to_string().parse::<Decimal>()?),
+        (T::Decimal { .. } | T::Numeric { .. }, value @ (Value::Integer(_) | Value::Decimal(_))) => value,
+        (T::Decimal { .. } | T::Numeric { .. }, Value::Double(d)) => Value::Decimal(d.to_string().parse::<Decimal>()?),
         (ty, value) if ty.is_integer() => value.coerce(T::BigInt)?,
         _ => return Err(does_not_apply(layout, position, "+ and -")),
     };

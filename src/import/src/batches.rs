@@ -71,7 +71,8 @@ pub fn batch_rows_max(columns: usize) -> usize {
 }
 
 fn is_numeric(ty: ColumnType) -> bool {
-    ty.is_integer() || matches!(ty, ColumnType::Real | ColumnType::Double | ColumnType::Decimal { .. })
+    ty.is_integer()
+        || matches!(ty, ColumnType::Real | ColumnType::Double | ColumnType::Decimal { .. } | ColumnType::Numeric { .. })
 }
 
 fn has_date(ty: ColumnType) -> bool {
@@ -342,7 +343,7 @@ impl<R: Read + Seek> BatchReader<R> {
                 Some(integer) => write_int(out, integer),
                 None => write_str(out, &number),
             }
-        } else if has_date(ty) {
+        } else if has_date(ty) && model::temporal::parse_infinity(text).is_none() {
             write_str(out, &conventions.date(text, &self.options)?);
         } else if ty == ColumnType::Time {
             write_str(out, &dates::to_sql_time(text));

@@ -3,7 +3,7 @@
 use crate::expr::{Conversion, Function, NumberType, Operator};
 use crate::value::{compare, heap_bytes};
 use crate::{Abort, Budget, Expr, Outcome, Slot};
-use model::temporal::MICROS_PER_DAY;
+use model::temporal::midnight;
 use model::{Code, Decimal, Error, Value};
 use std::borrow::Cow;
 
@@ -235,7 +235,7 @@ fn convert(conversion: Conversion, value: &Value, budget: &Budget) -> Outcome<Va
         (Conversion::ToDecimal { scale }, Value::Decimal(decimal)) => decimal.rescaled(scale).map(Value::Decimal),
         (Conversion::ToDouble, &Value::Integer(integer)) => Some(Value::Double(integer as f64)),
         (Conversion::ToTimestamp { has_zone }, Value::Date(day)) => {
-            day.checked_mul(MICROS_PER_DAY).map(|micros| timestamp(micros, has_zone))
+            midnight(*day).map(|micros| timestamp(micros, has_zone))
         }
         (Conversion::ToTimestamp { has_zone }, Value::Timestamp(micros) | Value::TimestampTz(micros)) => {
             Some(timestamp(*micros, has_zone))

@@ -10,6 +10,8 @@ pub struct Projection {
     pub values: Vec<Expr>,
     /// For each value, the type of a column that can store it, if there is one.
     pub types: Vec<Option<ColumnType>>,
+    /// Whether it takes each NUMERIC without a precision with the scale of its value, and not as a DECIMAL(38,10).
+    pub has_own_scales: bool,
 }
 
 impl Projection {

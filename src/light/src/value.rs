@@ -6,6 +6,7 @@
 
 use crate::{Abort, Outcome};
 use model::msgpack::Reader;
+use model::numeric::column::is_wide;
 use model::temporal::MICROS_PER_DAY;
 use model::value::parse_uuid;
 use model::{Code, ColumnType, Comparand, Decimal, Error, Result, Value};
@@ -92,6 +93,18 @@ fn set_text(slot: &mut Value, text: &str) {
         }
         _ => *slot = Value::Text(text.to_owned()),
     }
+}
+
+/// Like `read_stored`, for a value that expressions compare and compute with.
+#[inline]
+pub(crate) fn read_operand(field: &[u8], ty: ColumnType, slot: &mut Value) -> Outcome<()> {
+    read_stored(field, ty, slot)?;
+    if ty.has_wide_numbers() && is_wide(slot) { Err(wide_number()) } else { Ok(()) }
+}
+
+#[cold]
+pub fn wide_number() -> Abort {
+    Abort::unsupported("a NUMERIC that no decimal holds")
 }
 
 /// Decodes a field of a stored tuple into a slot.

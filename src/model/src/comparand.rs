@@ -34,13 +34,18 @@ impl Comparand {
                 (value, rounded.then(side))
             }
             (T::Decimal { .. }, value) if !value.is_null() => near_decimal(value.to_decimal(ty)?, ty),
+            (T::Numeric { digits }, value) if !value.is_null() => {
+                return crate::numeric::column::comparand(value, digits);
+            }
             // Adding 0.0 turns -0.0 into 0.0.
             (T::Double, number) if is_number => (Value::Double(number.to_double(ty)? + 0.0), Ordering::Equal),
             (T::Real, number) if is_number => near_real(number.to_double(ty)? + 0.0),
             (T::Varchar { length } | T::Char { length }, Value::Text(text)) => near_text(text, length, ty)?,
             // Bit strings of all lengths are ordered as their texts are.
             (T::Bit { .. }, value) => (value.coerce(crate::bits::VARBIT)?, Ordering::Equal),
-            (T::Date, timestamp @ (Value::Timestamp(micros) | Value::TimestampTz(micros))) => {
+            (T::Date, timestamp @ (Value::Timestamp(micros) | Value::TimestampTz(micros)))
+                if !timestamp.has_infinite_time() =>
+            {
                 (timestamp.coerce(ty)?, micros.rem_euclid(crate::temporal::MICROS_PER_DAY).cmp(&0))
             }
             (T::Array(_), value) if !value.is_null() => {

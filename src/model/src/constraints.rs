@@ -80,7 +80,7 @@ impl ColumnType {
     /// Whether a column of this type can have a foreign key to one of the type `parent`, from format 18 on.
     pub fn can_reference(self, parent: Self) -> bool {
         let is_string = |ty| matches!(ty, Self::Text | Self::Varchar { .. } | Self::Char { .. });
-        let is_decimal = |ty| matches!(ty, Self::Decimal { .. });
+        let is_decimal = |ty| matches!(ty, Self::Decimal { .. } | Self::Numeric { .. });
         self.has_same_keys(parent)
             || is_string(self) && is_string(parent)
             || (self.is_integer() || is_decimal(self)) && is_decimal(parent)

@@ -6,6 +6,7 @@
 use crate::array;
 use crate::error::Result;
 use crate::inet::Inet;
+use crate::numeric::Numeric;
 use crate::program::CompiledExpression;
 use crate::text;
 use crate::types::ColumnType;
@@ -61,8 +62,11 @@ pub fn convert(value: Value, from: Option<ColumnType>, to: ColumnType) -> Result
             Value::Integer(crate::bits::to_integer(&bits, to)?)
         }
         // A number that no decimal holds.
-        Value::Text(digits) if matches!(from, Some(T::Decimal { .. })) && to.is_integer() => {
+        Value::Text(digits) if matches!(from, Some(T::Decimal { .. } | T::Numeric { .. })) && to.is_integer() => {
             text::read(&digits, T::Decimal { precision: 38, scale: 0 })?
+        }
+        Value::Double(number) if matches!(to, T::Numeric { .. }) => {
+            Numeric::from_float(number, if from == Some(T::Real) { f32::DIGITS } else { f64::DIGITS })?.into()
         }
         Value::Array(items) if text::is_text(to) => Value::Text(array::to_text(&items, from == Some(T::Real.array()))),
         Value::Array(items) if to.element().is_some() => {

@@ -73,6 +73,7 @@ fn write(value: &Value, ty: ColumnType, key: &mut Vec<u8>) -> Result<()> {
         V::Text(text) if ty == ColumnType::Interval => {
             key.extend((text.parse::<Interval>()?.length_us() ^ i128::MIN).to_be_bytes());
         }
+        V::Text(text) if ty.has_wide_numbers() => key.extend(wide_number_key(text).into_bytes()),
         // An array has CHAR(n) without padding, and UUIDs as strings in one spelling.
         V::Text(text) => write_bytes(text.as_bytes(), key),
         V::Uuid(_) => write_bytes(value.to_string().as_bytes(), key),
@@ -88,6 +89,16 @@ fn write(value: &Value, ty: ColumnType, key: &mut Vec<u8>) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The keys of JSON numbers begin with `c` or `d`.
+fn wide_number_key(text: &str) -> String {
+    match text {
+        "-Infinity" => "b".into(),
+        "Infinity" => "e".into(),
+        "NaN" => "f".into(),
+        finite => Jsonb::Number(finite.into()).sort_key(),
+    }
 }
 
 fn write_integer(integer: i64, key: &mut Vec<u8>) {

@@ -2,6 +2,7 @@
 
 use crate::DatabaseId;
 use crate::ids::{BucketId, TableId, TierName};
+use crate::numeric::column::{is_wide, number_of};
 use crate::temporal::MICROS_PER_DAY;
 use crate::{Code, ColumnType, Comparand, Error, Result, Value, text};
 use serde::{Deserialize, Serialize};
@@ -33,7 +34,13 @@ pub enum ValueSet {
 }
 
 fn compare(a: &Value, b: &Value) -> Ordering {
-    crate::program::compare_values(a, b).ok().flatten().unwrap_or(Ordering::Less)
+    let order = match (a, b) {
+        (Value::Decimal(_), Value::Text(_)) | (Value::Text(_), Value::Decimal(_)) => {
+            number_of(a).ok().zip(number_of(b).ok()).map(|(a, b)| a.cmp(&b))
+        }
+        _ => crate::program::compare_values(a, b).ok().flatten(),
+    };
+    order.unwrap_or(Ordering::Less)
 }
 
 /// Whether the range between two bounds can contain a value.
@@ -89,7 +96,8 @@ impl ValueSet {
                 (Value::Timestamp(at) | Value::TimestampTz(at), Value::Date(_)) => at % MICROS_PER_DAY != 0,
                 _ => false,
             };
-            if value.is_null() || is_rounded {
+            // Two wide numbers would be compared as strings.
+            if value.is_null() || is_rounded || ty.has_wide_numbers() && is_wide(&value) {
                 Err(invalid(format!("{given} is not a valid key of type {ty}")))
             } else {
                 Ok(value)

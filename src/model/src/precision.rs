@@ -5,7 +5,7 @@
 
 use crate::error::{Code, Error, Result};
 use crate::sqlstate;
-use crate::temporal::MICROS_PER_DAY;
+use crate::temporal::{MICROS_PER_DAY, is_infinite};
 use crate::types::TypeSpelling;
 use crate::value::Value;
 
@@ -52,7 +52,7 @@ pub fn round(value: Value, digits: u8) -> Result<Value> {
 
 /// Rounds microseconds since 1970-01-01.
 pub fn round_timestamp(micros: i64, digits: u8) -> i64 {
-    round_from(POSTGRES_EPOCH_US, micros, digits)
+    if is_infinite(micros) { micros } else { round_from(POSTGRES_EPOCH_US, micros, digits) }
 }
 
 /// Rounds halves away from `origin`, which is a whole second.

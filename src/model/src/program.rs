@@ -96,6 +96,8 @@ pub enum Step {
     Relabel(Box<Relabeling>),
     /// The [sort key](crate::index_key) of a value of this type. Since format 21.
     IndexKey(ColumnType),
+    /// Whether a number has its [key form](crate::numeric::column). Since format 23.
+    HasKeyForm,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -272,6 +274,7 @@ fn unary(step: &Step, value: Value) -> Result<Value> {
             label.apply(&mut value);
             Ok(value)
         }
+        (Step::HasKeyForm, value) => Ok(Value::Boolean(crate::numeric::column::has_key_form(&value))),
         (Step::IndexKey(ty), value) => crate::index_key::encode(&value, *ty).map(Value::Bytes),
         (Step::RoundTime(digits), value) => crate::precision::round(value, *digits),
         (Step::Cut(length), Value::Text(text)) => Ok(Value::Text(text.chars().take(*length as usize).collect())),
@@ -371,8 +374,8 @@ pub(crate) fn compare_values(left: &Value, right: &Value) -> Result<Option<Order
         (Uuid(a), Uuid(b)) => Some(a.cmp(b)),
         (Date(a), Date(b)) | (Time(a), Time(b)) => Some(a.cmp(b)),
         (Timestamp(a) | TimestampTz(a), Timestamp(b) | TimestampTz(b)) => Some(a.cmp(b)),
-        (Date(a), Timestamp(b) | TimestampTz(b)) => Some((a * MICROS_PER_DAY).cmp(b)),
-        (Timestamp(a) | TimestampTz(a), Date(b)) => Some(a.cmp(&(b * MICROS_PER_DAY))),
+        (Date(a), Timestamp(b) | TimestampTz(b)) => Some(a.saturating_mul(MICROS_PER_DAY).cmp(b)),
+        (Timestamp(a) | TimestampTz(a), Date(b)) => Some(a.cmp(&b.saturating_mul(MICROS_PER_DAY))),
         _ => return Err(wrong_operand(&Step::Compare(Comparison::Equal), right)),
     })
 }

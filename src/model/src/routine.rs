@@ -182,7 +182,7 @@ impl Parameter {
 /// The name of a type in a signature. Lengths and scales do not tell overloads apart, and VARCHAR counts as TEXT.
 pub fn signature_type(ty: ColumnType) -> String {
     let name = match ty.scalar() {
-        ColumnType::Decimal { .. } => "numeric".to_owned(),
+        ColumnType::Decimal { .. } | ColumnType::Numeric { .. } => "numeric".to_owned(),
         ColumnType::Char { .. } => "char".to_owned(),
         ColumnType::Varchar { .. } => "text".to_owned(),
         ColumnType::Unsigned => "bigint".to_owned(),

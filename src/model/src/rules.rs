@@ -9,6 +9,7 @@ use crate::program::{CompiledExpression, Step};
 use crate::schema::{Alteration, SchemaChange};
 use crate::table::Generated;
 use crate::trigger::TriggerChange;
+use crate::types::ColumnType;
 use crate::user_type::{TypeAlteration, TypeChange, UserType};
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +29,8 @@ impl SqlRules {
     pub const FORMAT_17: Self = Self { format: Format(17), is_postgres: false };
     /// Those of the binder, which so far serves only the PostgreSQL port.
     pub const FORMAT_22: Self = Self { format: Format(22), is_postgres: true };
+    /// The same, and NUMERIC is `ColumnType::Numeric` unless a decimal holds its digits.
+    pub const FORMAT_23: Self = Self { format: Format(23), is_postgres: true };
 
     pub fn has_jsonb(self) -> bool {
         self.format >= Self::FORMAT_11.format
@@ -39,6 +42,10 @@ impl SqlRules {
 
     pub fn uses_binder(self) -> bool {
         self.format >= Self::FORMAT_22.format
+    }
+
+    pub fn has_wide_numbers(self) -> bool {
+        self.format >= Self::FORMAT_23.format
     }
 }
 
@@ -61,6 +68,12 @@ impl SchemaChange {
     /// Whether a definition in this change has the binder's rules, which builds before format 22 take for those of 17.
     pub fn needs_format_22(&self) -> bool {
         self.has_rules(SqlRules::uses_binder, |it| it.has_rules(SqlRules::uses_binder))
+    }
+
+    /// Whether a definition in this change has `ColumnType::Numeric`, or rules that give it that type.
+    pub fn needs_format_23(&self) -> bool {
+        self.has_rules(SqlRules::has_wide_numbers, |it| it.has_rules(SqlRules::has_wide_numbers))
+            || self.parts().iter().any(|part| part.has_type(ColumnType::has_wide_numbers))
     }
 
     fn has_rules(&self, is_wanted: fn(SqlRules) -> bool, records: fn(&CompiledExpression) -> bool) -> bool {

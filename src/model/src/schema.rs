@@ -358,7 +358,7 @@ impl SchemaChange {
     }
 
     /// Whether a CHECK, a default or a conversion in this change passes the test.
-    pub(crate) fn has_expression(&self, test: fn(&CompiledExpression) -> bool) -> bool {
+    pub(crate) fn has_expression(&self, test: impl Fn(&CompiledExpression) -> bool + Copy) -> bool {
         let is_such = |generated: &Option<Generated>| matches!(generated, Some(Generated::Computed(p)) if test(p));
         match self {
             SchemaChange::CreateTable { table } => {

@@ -20,7 +20,7 @@ impl SchemaChange {
     /// Whether this change, or a part of this batch, needs format 13.
     pub fn needs_format_13(&self) -> bool {
         self.parts().iter().any(|part| match part {
-            _ if changes_bit_strings(part) => true,
+            _ if part.has_type(|ty| ty.scalar().is_bit_string()) => true,
             SchemaChange::Namespace(_)
             | SchemaChange::AlterTable { alteration: Alteration::Trigger(_), .. }
             | SchemaChange::Comment { on: CommentTarget::Object(_, ObjectPart::Trigger(_)), .. } => true,
@@ -171,31 +171,33 @@ fn is_new_column(column: &Column) -> bool {
         || column.expression.is_some()
 }
 
-/// Whether a change has a bit string type in a column, a signature or an expression.
-fn changes_bit_strings(change: &SchemaChange) -> bool {
-    let is_bits = |ty: ColumnType| ty.scalar().is_bit_string();
-    change.has_expression(has_bit_strings::<CompiledExpression>)
-        || match change {
-            SchemaChange::CreateTable { table } => has_bit_strings(table),
-            SchemaChange::AlterTable { alteration, .. } => match alteration {
-                Alteration::AddColumn { column } => is_bits(column.ty),
-                Alteration::AddFilledColumn { column, values } => is_bits(column.ty) || has_bit_strings(values),
-                Alteration::SetType { ty, .. } | Alteration::Convert { ty, .. } => is_bits(*ty),
+impl SchemaChange {
+    /// Whether this change has such a type in a column, a signature or an expression.
+    pub(crate) fn has_type(&self, is_wanted: fn(ColumnType) -> bool) -> bool {
+        let in_program = |program: &CompiledExpression| has_type(program, is_wanted);
+        self.has_expression(in_program)
+            || match self {
+                Self::CreateTable { table } => has_type(table, is_wanted),
+                Self::AlterTable { alteration, .. } => match alteration {
+                    Alteration::AddColumn { column } => is_wanted(column.ty),
+                    Alteration::AddFilledColumn { column, values } => is_wanted(column.ty) || in_program(values),
+                    Alteration::SetType { ty, .. } | Alteration::Convert { ty, .. } => is_wanted(*ty),
+                    _ => false,
+                },
+                Self::CreateIndex { index, .. } => index.expressions().any(in_program),
+                Self::CreateRoutine { routine, .. } => has_type(routine, is_wanted),
+                Self::Type(
+                    TypeChange::Create(UserType::Domain(domain))
+                    | TypeChange::Alter { alteration: TypeAlteration::ReplaceDomain { to: domain, .. }, .. },
+                ) => has_type(&**domain, is_wanted),
                 _ => false,
-            },
-            SchemaChange::CreateIndex { index, .. } => index.expressions().any(has_bit_strings::<CompiledExpression>),
-            SchemaChange::CreateRoutine { routine, .. } => has_bit_strings(routine),
-            SchemaChange::Type(
-                TypeChange::Create(UserType::Domain(domain))
-                | TypeChange::Alter { alteration: TypeAlteration::ReplaceDomain { to: domain, .. }, .. },
-            ) => has_bit_strings(&**domain),
-            _ => false,
-        }
+            }
+    }
 }
 
-fn has_bit_strings<T: HasTypes>(definition: &T) -> bool {
+fn has_type<T: HasTypes>(definition: &T, is_wanted: fn(ColumnType) -> bool) -> bool {
     let mut is_found = false;
-    definition.clone().visit_types(&mut |ty| is_found |= ty.scalar().is_bit_string());
+    definition.clone().visit_types(&mut |ty| is_found |= is_wanted(*ty));
     is_found
 }
 
@@ -204,7 +206,5 @@ fn is_new_type(ty: ColumnType, spelling: Option<TypeSpelling>) -> bool {
 }
 
 fn has_new_type<T: HasTypes>(definition: &T) -> bool {
-    let mut is_found = false;
-    definition.clone().visit_types(&mut |ty| is_found |= ty.needs_format_11());
-    is_found
+    has_type(definition, ColumnType::needs_format_11)
 }

@@ -8,6 +8,7 @@ use crate::error::{Code, Error, Result, closest_name};
 use crate::ids::{BucketId, TableId, TierName};
 use crate::index::IndexDefinition;
 use crate::location::TableLocation;
+use crate::numeric;
 use crate::program::{CompiledExpression, EvalContext, Step};
 use crate::sequence::Sequence;
 use crate::sqlstate;
@@ -205,6 +206,9 @@ impl Check {
     }
 
     fn violation(&self, table: &str) -> Error {
+        if self.program.steps.last() == Some(&Step::HasKeyForm) {
+            return numeric::column::key_form_error(&self.program.text);
+        }
         if *self == Self::always_false() {
             let message = format!("a primary key can only be added to an empty table, and \"{table}\" would have rows");
             return Error::new(Code::CheckViolation, message).with_hint(
@@ -499,6 +503,7 @@ impl Table {
     pub fn needs_row_checks(&self) -> bool {
         !self.checks.is_empty()
             || self.has_computed_columns()
+            || self.numeric_key_columns().next().is_some()
             || self.columns.iter().any(|column| column.loose && !column.nullable || column.domain.is_some())
     }
 
@@ -519,6 +524,11 @@ impl Table {
             }
             if let Some(domain) = &column.domain {
                 domain.check(&row.column(position)?)?;
+            }
+        }
+        for position in self.numeric_key_columns() {
+            if !numeric::column::has_key_form(&row.column(position)?) {
+                return Err(numeric::column::key_form_error(self.columns[position].label()));
             }
         }
         for check in &self.checks {

@@ -1,6 +1,6 @@
 //! Converts dates and times between their stored integers and ISO 8601 strings.
 //!
-//! The calendar is the proleptic Gregorian one; years go from 1 to 9999.
+//! The calendar is the proleptic Gregorian one; years go from 1 to 9999. Dates and timestamps can also be infinite.
 
 use crate::error::{Code, Error, Result};
 use crate::sqlstate;
@@ -10,8 +10,58 @@ pub const MICROS_PER_SECOND: i64 = 1_000_000;
 pub const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;
 /// The range of valid dates, in days since 1970-01-01.
 pub const DATE_RANGE_DAYS: RangeInclusive<i64> = -719_162..=2_932_896;
+/// The days of a date, and the microseconds of a timestamp, that are later and earlier than all others. Stored since
+/// format 23.
+pub const INFINITY: i64 = i64::MAX;
+pub const NEGATIVE_INFINITY: i64 = i64::MIN;
 /// The length of the longest text of a valid timestamp.
 const TEXT_BYTES: usize = "2013-01-01 05:00:00.123456+00".len();
+
+#[inline]
+pub fn is_infinite(number: i64) -> bool {
+    matches!(number, INFINITY | NEGATIVE_INFINITY)
+}
+
+/// None for a finite date or timestamp.
+pub fn infinity_name(number: i64) -> Option<&'static str> {
+    is_infinite(number).then_some(if number < 0 { "-infinity" } else { "infinity" })
+}
+
+/// The inverse of `infinity_name`.
+pub fn parse_infinity(text: &str) -> Option<i64> {
+    let is_named = |number: &i64| infinity_name(*number).is_some_and(|name| name.eq_ignore_ascii_case(text.trim()));
+    [INFINITY, NEGATIVE_INFINITY].into_iter().find(is_named)
+}
+
+/// The date of a timestamp.
+pub fn day_of(micros: i64) -> i64 {
+    if is_infinite(micros) { micros } else { micros.div_euclid(MICROS_PER_DAY) }
+}
+
+/// The timestamp at the start of a date; None if it is out of range.
+pub fn midnight(days: i64) -> Option<i64> {
+    if is_infinite(days) { Some(days) } else { days.checked_mul(MICROS_PER_DAY) }
+}
+
+/// Converts a date that has 32 bits, as in Arrow. The ends of that range are the infinities too.
+#[inline]
+pub fn widen_date(days: i32) -> i64 {
+    match days {
+        i32::MIN => NEGATIVE_INFINITY,
+        i32::MAX => INFINITY,
+        days => days.into(),
+    }
+}
+
+/// The inverse of `widen_date`; None for a finite date that does not fit.
+#[inline]
+pub fn narrow_date(days: i64) -> Option<i32> {
+    match days {
+        NEGATIVE_INFINITY => Some(i32::MIN),
+        INFINITY => Some(i32::MAX),
+        days => days.try_into().ok(),
+    }
+}
 
 /// Days since 1970-01-01 of a calendar date (Howard Hinnant's algorithm, in eras of 400 years).
 pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
@@ -38,6 +88,9 @@ pub fn civil_from_days(days: i64) -> (i64, i64, i64) {
 }
 
 pub fn format_date(days: i64) -> String {
+    if let Some(name) = infinity_name(days) {
+        return name.into();
+    }
     let mut text = String::with_capacity(TEXT_BYTES);
     let era = push_date(days, &mut text);
     text + era
@@ -51,6 +104,9 @@ pub fn format_time(micros: i64) -> String {
 
 /// `2013-01-01 05:00:00`; with a zone, `+00` follows.
 pub fn format_timestamp(micros: i64, with_zone: bool) -> String {
+    if let Some(name) = infinity_name(micros) {
+        return name.into();
+    }
     let mut text = String::with_capacity(TEXT_BYTES);
     let era = push_date(micros.div_euclid(MICROS_PER_DAY), &mut text);
     push_time(" ", micros.rem_euclid(MICROS_PER_DAY), &mut text);
@@ -93,6 +149,10 @@ fn push_number(separator: &str, number: i64, width: u32, text: &mut String) {
 /// Parses `2013-01-31`, `2013-1-31`, `2013/1/31`, `2013.1.31` or `20130131` as days since 1970-01-01. A trailing time
 /// is ignored.
 pub fn parse_date(text: &str) -> Result<i64> {
+    parse_infinity(text).map_or_else(|| parse_finite_date(text), Ok)
+}
+
+fn parse_finite_date(text: &str) -> Result<i64> {
     let bad = || format_error(text, "date", "2013-01-31");
     let (date, clock) = split_clock(text);
     let mut parts = date_parts(date).ok_or_else(bad)?.into_iter();
@@ -158,12 +218,13 @@ fn micros_of(clock: &str) -> Option<i64> {
 /// Reads `2013-01-31 05:00:00[.25][Z|+02|+02:00]` (a `T` may stand for the space, the time may be left out) as
 /// microseconds since 1970-01-01 UTC.
 pub fn parse_timestamp(text: &str) -> Result<i64> {
-    parse_clock(text).and_then(|(clock, offset)| check_year_range(clock - offset, text))
+    let finite = || parse_clock(text).and_then(|(clock, offset)| check_year_range(clock - offset, text));
+    parse_infinity(text).map_or_else(finite, Ok)
 }
 
 /// Like `parse_timestamp`, but ignores the UTC offset.
 pub fn parse_local_timestamp(text: &str) -> Result<i64> {
-    parse_clock(text).and_then(|(clock, _)| check_year_range(clock, text))
+    parse_infinity(text).map_or_else(|| parse_clock(text).and_then(|(clock, _)| check_year_range(clock, text)), Ok)
 }
 
 /// MessagePack's extension type for Tarantool's datetime.
@@ -205,7 +266,7 @@ fn check_year_range(micros: i64, text: &str) -> Result<i64> {
 fn parse_clock(text: &str) -> Result<(i64, i64)> {
     let bad = || format_error(text, "timestamp", "2013-01-31 05:00:00");
     let (date, clock) = split_clock(text);
-    let midnight = parse_date(date).map_err(|error| bad().with_sqlstate(error.sqlstate()))? * MICROS_PER_DAY;
+    let midnight = parse_finite_date(date).map_err(|error| bad().with_sqlstate(error.sqlstate()))? * MICROS_PER_DAY;
     let Some(clock) = clock else { return Ok((midnight, 0)) };
     let (clock, offset_minutes) = split_offset(clock).ok_or_else(bad)?;
     let micros = micros_of(clock).ok_or_else(bad)?;

@@ -4,7 +4,7 @@
 use crate::decimal::Decimal;
 use crate::error::{Code, Error, Result};
 use crate::sqlstate;
-use crate::temporal::MICROS_PER_DAY;
+use crate::temporal::{MICROS_PER_DAY, is_infinite};
 use crate::types::ColumnType;
 use crate::value::Value;
 
@@ -31,6 +31,7 @@ pub fn read(text: &str, ty: ColumnType) -> Result<Value> {
         | T::Json
         | T::Jsonb
         | T::Interval
+        | T::Numeric { .. }
         | crate::canonical_text_types!()
         | T::Array(_) => Value::Text(text.to_owned()).coerce(ty),
     }
@@ -46,7 +47,7 @@ pub fn assignment_cast(value: Value, ty: ColumnType) -> Result<Value> {
         Value::Text(text) if is_parsed_only_in_sql(ty) => read(&text, ty),
         value if is_text(ty) && has_canonical_string(&value) => Value::Text(value.to_string()).coerce(ty),
         Value::Timestamp(at) | Value::TimestampTz(at) if ty == ColumnType::Time => {
-            Ok(Value::Time(at.rem_euclid(MICROS_PER_DAY)))
+            Ok(if is_infinite(at) { Value::Null } else { Value::Time(at.rem_euclid(MICROS_PER_DAY)) })
         }
         Value::Array(items) if ty.element().is_some() => crate::array::convert(items, ty, &assignment_cast),
         value => value.coerce(ty),

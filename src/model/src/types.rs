@@ -4,6 +4,7 @@
 
 use crate::array::ElementType;
 use crate::enums::EnumType;
+use crate::numeric::column::DeclaredDigits;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -66,6 +67,11 @@ pub enum ColumnType {
         length: Option<u32>,
         is_varying: bool,
     },
+    /// A number of any size, NaN or an infinity: see `numeric::column`. Without `digits`, each value has its own scale.
+    /// Since format 23.
+    Numeric {
+        digits: Option<DeclaredDigits>,
+    },
 }
 
 /// A declared type that behaves like another one here, but is a type of its own in PostgreSQL. Its clients compare the
@@ -78,7 +84,7 @@ pub enum TypeSpelling {
     Varchar,
     /// JSONB, for JSON. Only columns that were created before `ColumnType::Jsonb` have it.
     Jsonb,
-    /// NUMERIC without a precision, for DECIMAL(38,10).
+    /// NUMERIC without a precision, for DECIMAL(38,10). The PostgreSQL port gives columns `ColumnType::Numeric` instead.
     Numeric,
     /// TIME(n), TIMESTAMP(n) or TIMESTAMPTZ(n). Writes round to it: see `crate::precision`.
     Precision(u8),
@@ -117,6 +123,7 @@ impl ColumnType {
             Unsigned => "unsigned",
             Real | Double => "double",
             Decimal { .. } => "decimal",
+            Numeric { .. } => "scalar",
             Char { .. } | Varchar { .. } | Text | Json | Jsonb | Interval | crate::canonical_text_types!() => "string",
             Array(_) => "array",
             Varbinary => "varbinary",
@@ -136,7 +143,9 @@ impl ColumnType {
         use ColumnType::*;
         match self {
             Boolean => Some(0),
-            SmallInt | Integer | BigInt | Unsigned | Decimal { .. } => Some(1),
+            SmallInt | Integer | BigInt | Unsigned | Decimal { .. } | Numeric { digits: None } => Some(1),
+            // A wide number is hashed as its text, which depends on the scale.
+            Numeric { digits: Some(_) } => None,
             // Floats get a class apart from exact numbers: a non-integer double is not equal to the decimal with the
             // same digits.
             Real | Double => Some(2),
@@ -176,7 +185,7 @@ impl ColumnType {
         use ColumnType::*;
         match self {
             Json | Jsonb | Interval | Array(_) => false,
-            Boolean | SmallInt | Integer | BigInt | Unsigned | Real | Double | Decimal { .. } => true,
+            Boolean | SmallInt | Integer | BigInt | Unsigned | Real | Double | Decimal { .. } | Numeric { .. } => true,
             Char { .. } | Varchar { .. } | Text | Varbinary | Uuid | crate::canonical_text_types!() => true,
             Date | Time | Timestamp | TimestampTz => true,
         }
@@ -188,7 +197,7 @@ impl ColumnType {
         use ColumnType::*;
         match self {
             Date | Time | Timestamp | TimestampTz => true,
-            Boolean | SmallInt | Integer | BigInt | Unsigned | Real | Double | Decimal { .. } => false,
+            Boolean | SmallInt | Integer | BigInt | Unsigned | Real | Double | Decimal { .. } | Numeric { .. } => false,
             Char { .. } | Varchar { .. } | Text | Varbinary | Uuid | crate::canonical_text_types!() => false,
             Json | Jsonb | Interval | Array(_) => false,
         }
@@ -199,7 +208,7 @@ impl ColumnType {
     pub fn needs_format_11(self) -> bool {
         use ColumnType::*;
         match self {
-            Jsonb | Interval | Inet | Enum(_) | Array(_) | Bit { .. } => true,
+            Jsonb | Interval | Inet | Enum(_) | Array(_) | Bit { .. } | Numeric { .. } => true,
             Boolean | SmallInt | Integer | BigInt | Unsigned | Real | Double | Decimal { .. } => false,
             Char { .. } | Varchar { .. } | Text | Varbinary | Uuid | Json => false,
             Date | Time | Timestamp | TimestampTz => false,
@@ -270,6 +279,8 @@ impl fmt::Display for ColumnType {
             Real => f.write_str("real"),
             Double => f.write_str("double"),
             Decimal { precision, scale } => write!(f, "decimal({precision},{scale})"),
+            Numeric { digits: None } => f.write_str("numeric"),
+            Numeric { digits: Some(DeclaredDigits { precision, scale }) } => write!(f, "numeric({precision},{scale})"),
             Char { length } => write!(f, "char({length})"),
             Varchar { length } => write!(f, "varchar({length})"),
             Text => f.write_str("text"),

@@ -8,6 +8,7 @@ use crate::decimal::{self, Decimal};
 use crate::error::{Code, Error, Result};
 use crate::interval::Interval;
 use crate::msgpack::{self, Reader};
+use crate::numeric;
 use crate::sqlstate;
 use crate::temporal;
 use crate::text;
@@ -87,6 +88,7 @@ impl Value {
                 let d = v.to_decimal(ty)?;
                 Value::Decimal(d.fit(precision, scale).ok_or_else(|| out_of_range(&d))?)
             }
+            (T::Numeric { digits }, v) => numeric::column::coerce(v, digits)?,
             (T::Text, Value::Text(s)) => Value::Text(s),
             (T::Varchar { length }, Value::Text(s)) => Value::Text(fit_text(s, length, ty)?),
             (T::Char { length }, Value::Text(s)) => {
@@ -111,16 +113,18 @@ impl Value {
             (T::Uuid, Value::Text(s)) => Value::Uuid(parse_uuid(&s)?),
             (T::Date, Value::Date(d)) => Value::Date(d),
             (T::Date, Value::Text(s)) => Value::Date(temporal::parse_date(&s)?),
-            (T::Date, Value::Timestamp(t) | Value::TimestampTz(t)) => {
-                Value::Date(t.div_euclid(temporal::MICROS_PER_DAY))
-            }
+            (T::Date, Value::Timestamp(t) | Value::TimestampTz(t)) => Value::Date(temporal::day_of(t)),
             (T::Time, Value::Time(t)) => Value::Time(t),
             (T::Time, Value::Text(s)) => Value::Time(temporal::parse_time(&s)?),
             (T::Timestamp, Value::Timestamp(t) | Value::TimestampTz(t)) => Value::Timestamp(t),
-            (T::Timestamp, Value::Date(d)) => Value::Timestamp(d.saturating_mul(temporal::MICROS_PER_DAY)),
+            (T::Timestamp, Value::Date(d)) => {
+                Value::Timestamp(temporal::midnight(d).ok_or_else(|| out_of_range(&Value::Date(d)))?)
+            }
             (T::Timestamp, Value::Text(s)) => Value::Timestamp(temporal::parse_local_timestamp(&s)?),
             (T::TimestampTz, Value::Timestamp(t) | Value::TimestampTz(t)) => Value::TimestampTz(t),
-            (T::TimestampTz, Value::Date(d)) => Value::TimestampTz(d.saturating_mul(temporal::MICROS_PER_DAY)),
+            (T::TimestampTz, Value::Date(d)) => {
+                Value::TimestampTz(temporal::midnight(d).ok_or_else(|| out_of_range(&Value::Date(d)))?)
+            }
             (T::TimestampTz, Value::Text(s)) => Value::TimestampTz(temporal::parse_timestamp(&s)?),
             (T::Boolean | T::Text | T::Varchar { .. } | T::Char { .. } | T::Json | T::Jsonb, v)
             | (T::Interval | crate::canonical_text_types!() | T::Array(_), v)
@@ -134,9 +138,20 @@ impl Value {
         }
     }
 
-    /// Whether a date or a timestamp is in the years 1 to 9999, and a time is within a day. True for other values.
+    /// Whether this is an infinite date or timestamp, or an array that has one.
+    pub fn has_infinite_time(&self) -> bool {
+        match self {
+            Value::Date(it) | Value::Timestamp(it) | Value::TimestampTz(it) => temporal::is_infinite(*it),
+            Value::Array(items) => items.iter().any(Value::has_infinite_time),
+            _ => false,
+        }
+    }
+
+    /// Whether a date or a timestamp is infinite or in the years 1 to 9999, and a time is within a day. True for other
+    /// values.
     pub fn is_in_calendar_range(&self) -> bool {
         match self {
+            Value::Date(it) | Value::Timestamp(it) | Value::TimestampTz(it) if temporal::is_infinite(*it) => true,
             Value::Date(days) => temporal::DATE_RANGE_DAYS.contains(days),
             Value::Time(micros) => (0..temporal::MICROS_PER_DAY).contains(micros),
             Value::Timestamp(micros) | Value::TimestampTz(micros) => {
@@ -146,7 +161,7 @@ impl Value {
         }
     }
 
-    fn wrong_type(&self, ty: ColumnType) -> Error {
+    pub(crate) fn wrong_type(&self, ty: ColumnType) -> Error {
         Error::new(Code::WrongType, format!("{} is {}, but the column's type is {ty}", self, self.kind()))
     }
 
@@ -208,6 +223,22 @@ impl Value {
             | Value::Text(_)
             | Value::Bytes(_)
             | Value::Uuid(_) => self.write_external(out),
+        }
+    }
+
+    /// Appends bytes that are equal for the equal values of a key's column, such as 1.0 and 1.00.
+    pub fn write_key(&self, out: &mut Vec<u8>) {
+        match self {
+            Value::Decimal(number) => Value::Decimal(number.normalized()).write_stored(out),
+            other => other.write_stored(out),
+        }
+    }
+
+    /// Whether the two are equal, and have the same scale if they are decimals.
+    pub fn is_identical(&self, other: &Value) -> bool {
+        match (self, other) {
+            (Value::Decimal(a), Value::Decimal(b)) => (a.unscaled, a.scale) == (b.unscaled, b.scale),
+            _ => self == other,
         }
     }
 
@@ -276,7 +307,7 @@ impl Value {
             (T::Date | T::Time | T::Timestamp | T::TimestampTz | T::Array(_), value)
             | (T::Boolean | T::SmallInt | T::Integer | T::BigInt | T::Unsigned | T::Real | T::Double, value)
             | (T::Decimal { .. } | T::Char { .. } | T::Varchar { .. } | T::Text | T::Varbinary | T::Uuid, value)
-            | (T::Json | T::Jsonb | T::Interval | crate::canonical_text_types!(), value) => value,
+            | (T::Numeric { .. } | T::Json | T::Jsonb | T::Interval | crate::canonical_text_types!(), value) => value,
         }
     }
 }
@@ -414,6 +445,6 @@ mod tests {
         for text in ["9999-12-31 23:59:59.9999999", "9999-12-31 23:00-05", "0001-01-01 00:00+01"] {
             assert_eq!(coerce(Value::Text(text.into()), ColumnType::TimestampTz), Err(Code::ValueOutOfRange), "{text}");
         }
-        assert_eq!(coerce(Value::Date(i64::MAX), ColumnType::Timestamp), Err(Code::ValueOutOfRange));
+        assert_eq!(coerce(Value::Date(i64::MAX - 1), ColumnType::Timestamp), Err(Code::ValueOutOfRange));
     }
 }

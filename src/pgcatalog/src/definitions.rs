@@ -126,6 +126,9 @@ impl Catalog {
         }
         match column.generated.as_ref() {
             _ if !objects::has_default(column) => None,
+            None if column.ty == model::ColumnType::NUMERIC => {
+                column.default.as_ref().map(|it| constant_text(it, Type::NUMERIC))
+            }
             None => column.default.as_ref().map(|value| self.stored_default_text(value, Type::of_declared(column).0)),
             Some(Generated::Computed(program)) => Some(self.expression_text(table, program, form)),
             Some(Generated::NextOf { name, .. }) => Some(next_of(name)),

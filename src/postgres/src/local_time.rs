@@ -2,7 +2,7 @@
 
 use crate::types::{Format, Type};
 use crate::values::{Style, read_value};
-use model::temporal::{MICROS_PER_DAY, format_timestamp};
+use model::temporal::{format_timestamp, infinity_name, is_infinite, midnight};
 use model::{Code, ColumnType, Error, Result, Value, sqlstate, text};
 use zones::TimeZone;
 
@@ -16,14 +16,14 @@ fn out_of_range() -> Error {
 ///
 /// Errors: `ValueOutOfRange`.
 pub fn to_local(instant: i64, zone: TimeZone) -> Result<i64> {
-    zone.to_local(instant).ok_or_else(out_of_range)
+    if is_infinite(instant) { Ok(instant) } else { zone.to_local(instant).ok_or_else(out_of_range) }
 }
 
 /// Converts a local time of a zone to an instant.
 ///
 /// Errors: `ValueOutOfRange`.
 pub fn to_instant(local: i64, zone: TimeZone) -> Result<i64> {
-    zone.to_instant(local).ok_or_else(out_of_range)
+    if is_infinite(local) { Ok(local) } else { zone.to_instant(local).ok_or_else(out_of_range) }
 }
 
 /// Reads a `timestamptz`. Without an offset of its own, the text is a local time of the zone.
@@ -41,6 +41,9 @@ pub fn read_instant(text: &str, zone: TimeZone) -> Result<i64> {
 ///
 /// Errors: `ValueOutOfRange`.
 pub fn format_instant(instant: i64, zone: TimeZone, is_for_json: bool) -> Result<String> {
+    if let Some(name) = infinity_name(instant) {
+        return Ok(name.into());
+    }
     let (local, offset_s) = (format_timestamp(to_local(instant, zone)?, false), zone.offset_s(instant));
     let (local, era) = local.strip_suffix(ERA_SUFFIX).map_or((local.as_str(), ""), |local| (local, ERA_SUFFIX));
     let offset = TimeZone::format_offset(offset_s);
@@ -68,7 +71,7 @@ pub fn convert_for_assignment(value: Value, ty: ColumnType, zone: TimeZone) -> R
         (Value::Text(text), T::TimestampTz) => Value::TimestampTz(read_instant(&text, zone)?),
         (Value::Timestamp(local), T::TimestampTz) => Value::TimestampTz(to_instant(local, zone)?),
         (Value::Date(days), T::TimestampTz) => {
-            Value::TimestampTz(to_instant(days.saturating_mul(MICROS_PER_DAY), zone)?)
+            Value::TimestampTz(to_instant(midnight(days).ok_or_else(out_of_range)?, zone)?)
         }
         (Value::TimestampTz(instant), T::Date | T::Time | T::Timestamp) => Value::Timestamp(to_local(instant, zone)?),
         (Value::TimestampTz(instant), ty) if text::is_text(ty) => Value::Text(format_instant(instant, zone, false)?),

@@ -246,6 +246,13 @@ impl Type {
             T::Decimal { precision, scale } => {
                 return (Type::NUMERIC, (i32::from(precision) << 16 | i32::from(scale)) + MODIFIER_OFFSET);
             }
+            T::Numeric { digits: Some(it) } => {
+                return (
+                    Type::NUMERIC,
+                    (i32::from(it.precision) << 16 | i32::from(it.scale) & 0x7ff) + MODIFIER_OFFSET,
+                );
+            }
+            T::Numeric { digits: None } => Type::NUMERIC,
             T::Char { length } => return (Type::BPCHAR, MODIFIER_OFFSET.saturating_add_unsigned(length)),
             T::Varchar { length } => return (Type::VARCHAR, MODIFIER_OFFSET.saturating_add_unsigned(length)),
             T::Bit { length, is_varying } => {
@@ -331,7 +338,8 @@ impl Type {
             Type::BPCHAR | Type::VARCHAR if size >= 0 => format!("{self}({size})"),
             Type::BIT if modifier < 0 => "\"bit\"".to_owned(),
             Type::BIT | Type::VARBIT if modifier >= 0 => format!("{self}({modifier})"),
-            Type::NUMERIC if size >= 0 => format!("{self}({},{})", size >> 16, size & 0xffff),
+            // The scale has 11 bits and a sign.
+            Type::NUMERIC if size >= 0 => format!("{self}({},{})", size >> 16, (size & 0x7ff ^ 0x400) - 0x400),
             Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ if modifier >= 0 => {
                 self.to_string().replacen(' ', &format!("({modifier}) "), 1)
             }

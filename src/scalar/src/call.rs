@@ -193,7 +193,7 @@ into_values! {
     &[u8]: bytes => Value::Bytes(bytes.into());
     Vec<Value>: items => Value::Array(items);
     Interval, Inet: value => Value::Text(value.to_string());
-    Numeric: number => number.to_decimal().map_or_else(|| Value::Text(number.to_string()), Value::Decimal);
+    Numeric: number => number.into();
 }
 
 impl<T: IntoValue> IntoValue for Option<T> {

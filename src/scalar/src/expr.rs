@@ -116,8 +116,8 @@ impl Expr {
     }
 
     /// The most digits after the point that a value of this number needs; None if the tree sets no limit.
-    /// `of_plain_column` is the limit for a column without a precision.
-    pub fn scale_max(&self, of_plain_column: u32) -> Option<u32> {
+    /// `of_plain_column` is the limit for a column without a precision, if all have one.
+    pub fn scale_max(&self, of_plain_column: Option<u32>) -> Option<u32> {
         let scales = || self.operands.iter().filter(|it| it.ty != Type::BOOL).map(|it| it.scale_max(of_plain_column));
         let largest = || scales().try_fold(0, |largest, scale| Some(largest.max(scale?)));
         match (&self.operation, self.ty.base(), self.ty.modifier()) {
@@ -125,7 +125,7 @@ impl Expr {
             (_, Base::NUMERIC, Modifier::Decimal { scale, .. }) => Some(scale.max(0).unsigned_abs().into()),
             (Operation::Constant(Constant(Value::Decimal(number))), ..) => Some(number.scale.into()),
             (Operation::Constant(Constant(Value::Null)), ..) => Some(0),
-            (Operation::Column(_), Base::NUMERIC, _) => Some(of_plain_column),
+            (Operation::Column(_), Base::NUMERIC, _) => of_plain_column,
             (Operation::Case | Operation::Coalesce, ..) => largest(),
             (Operation::With, ..) => self.operands.last()?.scale_max(of_plain_column),
             (Operation::Call(entry), Base::NUMERIC, _) => match (entry.signature.name.as_str(), &self.operands[..]) {

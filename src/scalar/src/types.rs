@@ -95,6 +95,9 @@ impl Type {
             (ColumnType::Decimal { precision, scale }, _) => {
                 Modifier::Decimal { precision: precision.into(), scale: scale.into() }
             }
+            (ColumnType::Numeric { digits: Some(it) }, _) => {
+                Modifier::Decimal { precision: it.precision, scale: it.scale }
+            }
             (ColumnType::Char { length } | ColumnType::Varchar { length }, _)
             | (ColumnType::Bit { length: Some(length), .. }, _) => Modifier::Length(length),
             _ => Modifier::None,

@@ -27,12 +27,13 @@ impl Rules {
 
     /// The newest rules of the PostgreSQL port. With their `fallbacks`, they accept what any caller may write.
     pub fn newest() -> Self {
-        Self::new(Some(SqlRules::FORMAT_22))
+        Self::new(Some(SqlRules::FORMAT_23))
     }
 
     /// The rules of the caller's queries.
     pub fn of_query(schema: &dyn Schema) -> Self {
         let rules = match (schema.supports_format_17(), schema.supports_jsonb()) {
+            _ if schema.uses_binder() && schema.supports_wide_numbers() => SqlRules::FORMAT_23,
             _ if schema.uses_binder() => SqlRules::FORMAT_22,
             (true, _) => SqlRules::FORMAT_17,
             (false, true) => SqlRules::FORMAT_11,
@@ -65,6 +66,10 @@ impl Rules {
 
     pub fn uses_binder(self) -> bool {
         self.recorded.is_some_and(SqlRules::uses_binder)
+    }
+
+    pub fn has_wide_numbers(self) -> bool {
+        self.recorded.is_some_and(SqlRules::has_wide_numbers)
     }
 
     /// The rules of the same session before the binder.

@@ -236,6 +236,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn uses_binder(&self) -> bool {
         false
     }
+    /// Whether all instances can store a `ColumnType::Numeric`.
+    fn supports_wide_numbers(&self) -> bool {
+        true
+    }
     /// Returns the schema as it would be if the caller made this change.
     ///
     /// Errors: those that would reject the change.

@@ -87,9 +87,9 @@ fn writer<'a>(array: &'a ArrayRef, field: &Field) -> Result<Writer<'a>> {
             let array: &BinaryViewArray = array.as_binary_view();
             Box::new(move |row, out| write_bin(out, array.value(row)))
         }
-        DataType::Date32 => {
-            primitive_writer::<Date32Type>(array, |day, out| Value::Date(day.into()).write_external(out))
-        }
+        DataType::Date32 => primitive_writer::<Date32Type>(array, |day, out| {
+            Value::Date(model::temporal::widen_date(day)).write_external(out)
+        }),
         DataType::Time64(_) => {
             primitive_writer::<Time64MicrosecondType>(array, |time, out| Value::Time(time).write_external(out))
         }

@@ -72,7 +72,10 @@ struct InputSchema(Arc<Table>, Rules);
 impl InputSchema {
     fn new(inputs: &[ColumnType], rules: Rules) -> Self {
         // A table needs a column, even for an expression without inputs.
-        let types = inputs.iter().copied().chain(inputs.is_empty().then_some(ColumnType::Boolean));
+        let types = inputs
+            .iter()
+            .map(|ty| ty.with_numeric_as_decimal())
+            .chain(inputs.is_empty().then_some(ColumnType::Boolean));
         Self(
             Arc::new(Table {
                 id: 0,

@@ -16,6 +16,7 @@ use crate::plan::semantics::expressions;
 use crate::plan::semantics::json_values;
 use crate::plan::semantics::marked_types;
 use crate::plan::semantics::materialize::SharedSubplan;
+use crate::plan::semantics::numeric_columns;
 use crate::plan::semantics::recursive_types::WidenedColumns;
 use crate::plan::semantics::shared_values;
 use crate::plan::semantics::time_zones;
@@ -272,6 +273,7 @@ impl Session {
                 interpreted: &functions,
                 params,
                 apply_rules: &|plan| self.apply_value_rules(plan, &**schema, purpose, products),
+                has_own_scales: false,
             };
             volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
             rewrite_query(&mut query, &**schema, placeholders, &|constant| {
@@ -295,7 +297,8 @@ impl Session {
             })?;
             let plan = build(*query, &shared)?;
             if !widened.record_narrow_columns(&plan)? {
-                return Ok((finish(plan)?, outputs, shared));
+                let plan = numeric_columns::return_stored_values(finish(plan)?).map_err(from_datafusion_error)?;
+                return Ok((plan, outputs, shared));
             }
         }
     }
@@ -316,6 +319,7 @@ impl Session {
             interpreted: &[],
             params: &[],
             apply_rules: &Ok,
+            has_own_scales: true,
         };
         let (plan, columns) = planner.plan(&names, &**schema, query)?;
         let plan = shared_values::compute_once_per_row(plan).map_err(from_datafusion_error)?;

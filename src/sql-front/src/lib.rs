@@ -68,7 +68,7 @@ pub use cache::StatementCache;
 pub use exec::{Executor, Limits, RetryCause, StatementContext, may_be_stale_catalog};
 pub use parse::scan::{TextLimits, can_parse_on_small_stack};
 pub use parse::{Parsed, parse, parse_with};
-pub use plain_numeric::PADDED_SCALE;
+pub use plain_numeric::plain_scale_max;
 pub use point::PointPlan;
 pub use program::BoundExpression;
 pub use queries::{QueryEngine, QueryRequest, RowStream};

@@ -1,4 +1,4 @@
-//! How tables and queries hold a NUMERIC without a precision.
+//! The decimal that stands for NUMERIC without a precision in signatures, over IPROTO, and in columns before format 23.
 
 use model::ColumnType;
 use model::types::DECIMAL_PRECISION_MAX;
@@ -7,3 +7,8 @@ use model::types::DECIMAL_PRECISION_MAX;
 pub const PADDED_SCALE: u8 = 10;
 
 pub const PLAIN_NUMERIC: ColumnType = ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, scale: PADDED_SCALE };
+
+/// The most digits after the point that a NUMERIC without a precision has among inputs of these types.
+pub fn plain_scale_max(inputs: impl IntoIterator<Item = ColumnType>) -> Option<u32> {
+    inputs.into_iter().all(|ty| ty.scalar() != ColumnType::NUMERIC).then_some(PADDED_SCALE.into())
+}

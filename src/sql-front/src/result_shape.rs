@@ -55,5 +55,6 @@ fn flat_columns(routine: &Routine, schema: &dyn Schema) -> Result<Vec<(String, C
 pub fn row_type(relation: &str, schema: &dyn Schema) -> Result<Vec<(String, ColumnType)>> {
     let missing = || Error::new(Code::NoSuchTable, format!("there is no table \"{relation}\" for a row type"));
     let table = schema.table(relation).ok_or_else(missing)?;
-    Ok(table.visible_positions().map(|at| (table.columns[at].name.clone(), table.columns[at].ty)).collect())
+    let as_read = |ty: ColumnType| if schema.uses_binder() { ty } else { ty.with_numeric_as_decimal() };
+    Ok(table.visible_positions().map(|at| (table.columns[at].name.clone(), as_read(table.columns[at].ty))).collect())
 }

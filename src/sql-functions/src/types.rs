@@ -6,6 +6,7 @@
 //! | unsigned                  | Int64                       | arithmetic of UInt64 with Int64 would not give an integer |
 //! | real, double              | Float32, Float64            |      |
 //! | decimal(p, s)             | Decimal128(p, s)            |      |
+//! | numeric of any size       | BinaryView                  | see `functions::packed_numbers` |
 //! | char, varchar, text       | Utf8View                    |      |
 //! | interval                  | Interval(MonthDayNano)      |      |
 //! | array                     | List                        | the list has the mark of its elements |
@@ -23,6 +24,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Fields, IntervalUnit, Schema
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
 use model::enums::EnumDefinition;
+use model::temporal::{narrow_date, widen_date};
 use model::value::parse_uuid;
 use model::{Code, ColumnType, Decimal, Error, Result, Table, Value};
 use postgres::types::Type;
@@ -59,7 +61,7 @@ pub fn arrow_type(ty: ColumnType) -> DataType {
         | model::canonical_text_types!() => DataType::Utf8View,
         T::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
         T::Array(element) => DataType::new_list(arrow_type(element.into()), true),
-        T::Varbinary => DataType::BinaryView,
+        T::Varbinary | T::Numeric { .. } => DataType::BinaryView,
         T::Date => DataType::Date32,
         T::Time => DataType::Time64(TimeUnit::Microsecond),
         T::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, None),
@@ -85,7 +87,7 @@ pub fn with_type_mark(field: Field, ty: ColumnType) -> Field {
         // CHAR(n) needs a mark only outside arrays, because array elements have no padding.
         T::Char { .. } => ty.element().is_none(),
         T::Boolean | T::SmallInt | T::Integer | T::BigInt | T::Unsigned | T::Real | T::Double => false,
-        T::Decimal { .. } | T::Varchar { .. } | T::Text | T::Varbinary => false,
+        T::Decimal { .. } | T::Numeric { .. } | T::Varchar { .. } | T::Text | T::Varbinary => false,
         T::Date | T::Time | T::Timestamp | T::TimestampTz | T::Interval | T::Array(_) => false,
     };
     if is_marked {
@@ -299,7 +301,7 @@ pub fn scalar_of(value: &Value) -> Result<ScalarValue> {
         Value::Bytes(b) => ScalarValue::BinaryView(Some(b.clone())),
         Value::Uuid(_) => ScalarValue::Utf8View(Some(value.to_string())),
         Value::Date(d) => ScalarValue::Date32(Some(
-            i32::try_from(*d).map_err(|_| Error::new(Code::ValueOutOfRange, format!("day {d} is out of range")))?,
+            narrow_date(*d).ok_or_else(|| Error::new(Code::ValueOutOfRange, format!("day {d} is out of range")))?,
         )),
         Value::Time(t) => ScalarValue::Time64Microsecond(Some(*t)),
         Value::Timestamp(t) => ScalarValue::TimestampMicrosecond(Some(*t), None),
@@ -338,7 +340,7 @@ pub fn value_of(scalar: &ScalarValue, ty: ColumnType) -> Option<Value> {
         }
         S::Utf8(Some(s)) | S::LargeUtf8(Some(s)) | S::Utf8View(Some(s)) => return text_of(s, ty),
         S::Binary(Some(b)) | S::LargeBinary(Some(b)) | S::BinaryView(Some(b)) => Value::Bytes(b.clone()),
-        S::Date32(Some(d)) => Value::Date((*d).into()),
+        S::Date32(Some(d)) => Value::Date(widen_date(*d)),
         S::Time64Microsecond(Some(t)) => Value::Time(*t),
         S::TimestampMicrosecond(Some(t), None) => Value::Timestamp(*t),
         S::TimestampMicrosecond(Some(t), Some(_)) => Value::TimestampTz(*t),

@@ -19,9 +19,11 @@ use datafusion::arrow::datatypes::{
 };
 use model::interval::IntervalUnitName;
 use model::msgpack::Reader;
+use model::temporal::widen_date;
 use model::{ColumnType, Decimal, Error, Result, Value};
 use scalar::call::{FromValue, IntoValue, from_value};
 use scalar::{Base, Modifier, Numeric, Type};
+use sql_functions::functions::packed_numbers::{pack, unpack_decimal};
 use sql_functions::functions::{interval_text, intervals};
 use sql_functions::types::arrow_type;
 use std::sync::Arc;
@@ -31,8 +33,6 @@ pub const PACKED: DataType = DataType::BinaryView;
 pub const ENCODED: DataType = DataType::Binary;
 pub const NARROW_DIGITS_MAX: u8 = 38;
 const WIDE_DIGITS_MAX: u8 = 76;
-/// Begins a decimal in the form `PACKED`. No MessagePack begins so.
-const DECIMAL_TAG: u8 = 0xc1;
 
 pub fn general_form(ty: &Type) -> DataType {
     match ty {
@@ -138,15 +138,6 @@ pub fn read(array: &dyn Array, ty: &Type) -> Result<Vec<Value>> {
             each(array.as_list::<i32>().iter(), |items| read(&items, element).map(Value::Array))
         }
         _ => Err(mismatch()),
-    }
-}
-
-/// The ends of each range are the infinities.
-fn widen_date(days: i32) -> i64 {
-    match days {
-        i32::MIN => i64::MIN,
-        i32::MAX => i64::MAX,
-        days => days.into(),
     }
 }
 
@@ -265,24 +256,9 @@ fn write_texts(values: &[Value]) -> Result<ArrayRef> {
     Ok(Arc::new(builder.finish()))
 }
 
-/// MessagePack has a decimal's digits one by one, and converting them takes longer than most arithmetic.
-fn pack(value: &Value, out: &mut Vec<u8>) {
-    let Value::Decimal(Decimal { unscaled, scale }) = *value else { return value.write_stored(out) };
-    out.extend([DECIMAL_TAG, scale]);
-    match i64::try_from(unscaled) {
-        // Arrow keeps up to 12 bytes in the view itself.
-        Ok(short) => out.extend_from_slice(&short.to_le_bytes()),
-        Err(_) => out.extend_from_slice(&unscaled.to_le_bytes()),
-    }
-}
-
 fn unpack(bytes: &[u8], ty: &Type) -> Result<Value> {
-    let [DECIMAL_TAG, scale @ ..=NARROW_DIGITS_MAX, digits @ ..] = bytes else {
-        return scalar::encoding::read_value(&mut Reader::new(bytes), ty);
-    };
-    let short = digits.try_into().map(|short| i64::from_le_bytes(short).into());
-    let unscaled = short.or_else(|_| digits.try_into().map(i128::from_le_bytes)).map_err(|_| mismatch())?;
-    Ok(Value::Decimal(Decimal::new(unscaled, *scale)))
+    unpack_decimal(bytes)
+        .map_or_else(|| scalar::encoding::read_value(&mut Reader::new(bytes), ty), |it| Ok(Value::Decimal(it)))
 }
 
 fn write_binary(values: &[Value], is_packed: bool) -> ArrayRef {

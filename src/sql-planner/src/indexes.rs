@@ -14,7 +14,7 @@ use scalar::table::Volatility;
 use scalar::{Base, ColumnId, Expr, Field, Operation, Type};
 use sql_cluster::expression::computes_same;
 use sql_cluster::rules::Rules;
-use sql_front::PADDED_SCALE;
+use sql_front::plain_scale_max;
 use sql_syntax::dialect::PicodataDialect;
 use sqlparser::parser::Parser;
 
@@ -49,7 +49,9 @@ impl Indexes<'_> {
     /// None if the predicate cannot be used.
     fn describe(&self, index: &Index) -> Option<KeyedIndex> {
         let predicate = match index.predicate() {
-            Some(predicate) => Some(key_column(&self.table.columns[*index.columns.first()?], self.bound(predicate)?)?),
+            Some(predicate) => {
+                Some(key_column(&self.table.columns[*index.columns.first()?], self.bound(predicate)?, None)?)
+            }
             None => None,
         };
         let keys = index.definition.as_ref()?.keys.iter().zip(index.columns_of_keys()).filter_map(|(key, stored)| {
@@ -57,7 +59,9 @@ impl Indexes<'_> {
                 KeyValue::Column(at) => self.column(*at).filter(|_| key.has_sort_key)?,
                 KeyValue::Expression(program, _) => self.bound(program)?,
             };
-            key_column(&self.table.columns[*stored], value)
+            let stored = &self.table.columns[*stored];
+            let inputs = stored.expression.iter().flat_map(|it| it.columns()).map(|at| self.table.columns[at].ty);
+            key_column(stored, value, plain_scale_max(inputs))
         });
         Some(KeyedIndex { predicate, keys: keys.collect() })
     }
@@ -104,7 +108,8 @@ fn has_formats(ty: &Type) -> bool {
     scalar::text_format::uses_session(ty) || matches!(ty.base(), Base::FLOAT4 | Base::FLOAT8 | Base::BYTEA)
 }
 
-fn key_column(stored: &Column, value: Expr) -> Option<KeyColumn> {
+/// `plain_scale`: as in `Expr::scale_max`.
+fn key_column(stored: &Column, value: Expr, plain_scale: Option<u32>) -> Option<KeyColumn> {
     let field = Field { name: stored.name.clone(), ty: Type::of_column(stored.ty, None) };
     let element = value.ty.element().unwrap_or(&value.ty).base();
     let is_integer = |ty: &Type| matches!(ty.base(), Base::INT2 | Base::INT4 | Base::INT8);
@@ -119,9 +124,10 @@ fn key_column(stored: &Column, value: Expr) -> Option<KeyColumn> {
             KeyKind::Equal
         }
         (_, ColumnType::Decimal { scale, .. }) if value.ty.base() == Base::NUMERIC => {
-            let is_exact = value.scale_max(PADDED_SCALE.into()).is_some_and(|needed| needed <= scale.into());
+            let is_exact = value.scale_max(plain_scale).is_some_and(|needed| needed <= scale.into());
             if is_exact { KeyKind::Equal } else { KeyKind::Rounded(scale) }
         }
+        (_, ColumnType::Numeric { .. }) if value.ty.base() == Base::NUMERIC => KeyKind::Equal,
         // Other rules may have given a whole number another type.
         _ if is_integer(&field.ty) && (is_integer(&value.ty) || matches!(element, Base::NUMERIC | Base::FLOAT8)) => {
             KeyKind::Equal

@@ -33,6 +33,18 @@ pub fn constant_value(expr: &Expr) -> Option<Result<Value>> {
     }
 }
 
+/// Like `constant_value`, but None for a number that it would round, which the binder reads with all its digits.
+pub fn exact_constant(expr: &Expr) -> Option<Result<Value>> {
+    let is_rounded = |value: &Result<Value>| match expr {
+        Expr::TypedString(typed) => crate::types::is_plain_numeric(&typed.data_type),
+        _ => matches!(value, Ok(Value::Double(_)) | Err(_)),
+    };
+    match expr {
+        Expr::Nested(inner) => exact_constant(inner),
+        _ => constant_value(expr).filter(|value| !is_rounded(value)),
+    }
+}
+
 fn plain(value: &ast::Value) -> Option<Value> {
     Some(match value {
         ast::Value::SingleQuotedString(text)
@@ -159,7 +171,8 @@ fn cast(text: String, data_type: DataType) -> Expr {
 
 /// Returns a column's constant default, checked and converted to `ty`; None when the expression is not a literal.
 pub fn default_value(expr: &Expr, ty: ColumnType) -> Option<Result<Value>> {
-    constant_value(expr).map(|value| value.and_then(|value| text::assignment_cast(value, ty)))
+    let value = if ty.has_wide_numbers() { exact_constant(expr) } else { constant_value(expr) };
+    value.map(|value| value.and_then(|value| text::assignment_cast(value, ty)))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use crate::dialect::PicodataDialect;
 use crate::{PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
 use model::namespace::{is_system_schema, stored_name};
+use model::numeric::column::DeclaredDigits;
 use model::precision::{DIGITS_MAX, rounded_digits};
 use model::types::{DECIMAL_PRECISION_MAX, TypeSpelling};
 use model::{Code, ColumnType, Error, Result, sqlstate};
@@ -18,6 +19,8 @@ use sqlparser::parser::Parser;
 
 /// The maximum n in CHAR(n) and VARCHAR(n).
 pub const LENGTH_MAX: u64 = 10_485_760;
+/// The maximum p in NUMERIC(p,s).
+const POSTGRES_PRECISION_MAX: u64 = 1000;
 
 /// Type names to suggest in hints. Names that are too short to misspell are omitted.
 const NAMES: &[&str] = &[
@@ -243,10 +246,37 @@ fn float(info: &ExactNumberInfo) -> Result<ColumnType> {
     }
 }
 
+/// Like `column_type`, where NUMERIC means what it does in PostgreSQL. None unless that is a `ColumnType::Numeric`.
+pub fn wide_numeric_type(ty: &DataType) -> Option<Result<ColumnType>> {
+    let (dimensions, element) = dimensions_and_element(ty);
+    let (DataType::Decimal(info) | DataType::Numeric(info) | DataType::Dec(info)) = element else { return None };
+    let of = |digits| {
+        Some(Ok(if dimensions > 0 { ColumnType::Numeric { digits }.array() } else { ColumnType::Numeric { digits } }))
+    };
+    let (precision, scale) = match *info {
+        ExactNumberInfo::None => return of(None),
+        _ if decimal(info).is_ok() => return None,
+        ExactNumberInfo::Precision(precision) => (precision, 0),
+        ExactNumberInfo::PrecisionAndScale(precision, scale) => (precision, scale),
+    };
+    let max = POSTGRES_PRECISION_MAX;
+    if (1..=max).contains(&precision) && scale.unsigned_abs() <= max {
+        return of(Some(DeclaredDigits { precision: precision as u16, scale: scale as i16 }));
+    }
+    let message = format!("{element}: the precision must be from 1 to {max}, and the scale from -{max} to {max}");
+    Some(Err(out_of_range(message).with_sqlstate(sqlstate::INVALID_PARAMETER_VALUE)))
+}
+
+/// Like `column_type`, for the type of a cast that the binder does not plan.
+pub fn cast_type(ty: &DataType) -> Result<ColumnType> {
+    let mut limited = ty.clone();
+    limit_cast_precision(&mut limited);
+    column_type(&limited)
+}
+
 /// Lowers the precision in a cast to the largest one here, if only PostgreSQL has it. Clients write `numeric(1000,15)`
 /// to set just the scale. A value that fits is the same, and any other fails.
 pub fn limit_cast_precision(ty: &mut DataType) {
-    const POSTGRES_PRECISION_MAX: u64 = 1000;
     if let DataType::Numeric(info) | DataType::Decimal(info) | DataType::Dec(info) = ty
         && let ExactNumberInfo::Precision(precision) | ExactNumberInfo::PrecisionAndScale(precision, _) = info
         && *precision <= POSTGRES_PRECISION_MAX

@@ -115,6 +115,9 @@ impl Evaluator for LightExpression {
                 ColumnType::Uuid if matches!(value, Value::Uuid(_)) => *value = Value::Text(value.to_string()),
                 // Procedures keep such values without their padding.
                 ColumnType::Char { .. } => *value = std::mem::replace(value, Value::Null).coerce(*ty)?,
+                _ if ty.has_wide_numbers() => {
+                    *value = std::mem::replace(value, Value::Null).coerce(ty.with_numeric_as_decimal())?;
+                }
                 _ => {}
             }
         }

@@ -3,15 +3,24 @@
 use crate::protocol::ChangedRow;
 use crud::Layout;
 use crud::ordered_key::KeyFormat;
-use model::{ColumnType, Value};
+use model::numeric::column::number_of;
+use model::{ColumnType, Comparand, Value};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 /// Converts a part of a key to the type on the other side of a foreign key. Returns None if that type cannot hold it
 /// unchanged: no row there is equal to it.
 pub fn convert_exactly(value: &Value, ty: ColumnType) -> Option<Value> {
+    if ty.has_wide_numbers() {
+        return Comparand::new(value.clone(), ty).ok().map(|key| key.value);
+    }
+    if matches!(value, Value::Text(_)) && (ty.is_integer() || matches!(ty, ColumnType::Decimal { .. })) {
+        // It is a wide number, which may be so only by its scale.
+        return convert_exactly(&Value::Decimal(number_of(value).ok()?.trim_scale().to_decimal()?), ty);
+    }
     let converted = value.clone().coerce(ty).ok()?;
     let is_exact = match (value, &converted) {
+        (Value::Decimal(before), Value::Integer(after)) => *before == (*after).into(),
         // Compare the strings, because a conversion to VARCHAR(n) drops the spaces beyond its length.
         (Value::Text(before), Value::Text(after)) => before == after,
         (Value::Decimal(before), Value::Decimal(after)) => before == after,

@@ -4,7 +4,7 @@ import contextlib
 
 import psycopg
 
-from harness import pg
+from harness import pg, postgres
 
 
 @contextlib.contextmanager
@@ -12,6 +12,13 @@ def sessions(instance, server):
     """A connection to an instance, and one to PostgreSQL."""
     with pg.connect(instance) as ours, server.connect("compared") as theirs:
         yield ours, theirs
+
+
+def execute_in_both(pair, script):
+    """Runs statements that must succeed. PostgreSQL gets them without picodata's clauses."""
+    for statement in script.split(";\n"):
+        pair[0].execute(statement.encode())
+        postgres.run(pair[1], statement)
 
 
 def outcome(connection, text, params=None, binary=False):

@@ -5,6 +5,7 @@ import contextlib
 import pytest
 
 from harness import pg
+from pg.comparison import sessions
 from pg.conversation import Conversation
 
 
@@ -36,3 +37,11 @@ def both(pg_cluster, server):
             reset = client.query("DELETE FROM t; INSERT INTO t VALUES (1, 'a'), (2, 'b'), (3, 'c')")
             assert [message.type for message in reset] == ["C", "C", "Z"], reset
         yield conversation
+
+
+@pytest.fixture
+def pair(pg_cluster, server):
+    """Sessions of picodata and of PostgreSQL, each in an empty schema."""
+    with sessions(pg_cluster[0], server) as (ours, theirs):
+        ours.execute("DROP SCHEMA IF EXISTS compared CASCADE; CREATE SCHEMA compared; SET search_path = compared")
+        yield ours, theirs

@@ -51,6 +51,10 @@ impl PendingTableWork {
         if fills.any(|value| !value.is_null()) {
             self.rows = ExistingRowsAction::Backfill;
         }
+        let is_numeric = |at: &usize| self.table.columns.get(*at).is_some_and(|it| it.ty == model::ColumnType::NUMERIC);
+        if index.unique && self.rows == ExistingRowsAction::None && index.columns.iter().any(is_numeric) {
+            self.rows = ExistingRowsAction::Check;
+        }
         self.adds_unique |= index.unique;
         self.table.indexes.push(index);
     }

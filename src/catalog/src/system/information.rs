@@ -227,6 +227,7 @@ fn columns_of(state: &State, table: &Table) -> Rows {
         let (length, precision, scale) = match column.ty {
             ColumnType::Char { length } | ColumnType::Varchar { length } => (number(length), Value::Null, Value::Null),
             ColumnType::Decimal { precision, scale } => (Value::Null, number(precision), number(scale)),
+            ColumnType::Numeric { digits: Some(it) } => (Value::Null, number(it.precision), number(it.scale)),
             // The precision of integers and floats is in bits, as in PostgreSQL.
             ColumnType::SmallInt => (Value::Null, number(16), number(0)),
             ColumnType::Integer => (Value::Null, number(32), number(0)),
@@ -266,7 +267,7 @@ fn standard_type(ty: ColumnType) -> &'static str {
         ColumnType::BigInt | ColumnType::Unsigned => "bigint",
         ColumnType::Real => "real",
         ColumnType::Double => "double precision",
-        ColumnType::Decimal { .. } => "numeric",
+        ColumnType::Decimal { .. } | ColumnType::Numeric { .. } => "numeric",
         ColumnType::Char { .. } => "character",
         ColumnType::Varchar { .. } => "character varying",
         ColumnType::Text => "text",

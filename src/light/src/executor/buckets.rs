@@ -14,7 +14,7 @@
 use super::scan::{Bound, BoundedScan, KeyPrefixRun, Tuple};
 use super::{Consumer, Execution, Flow, Step};
 use crate::plan::KeySource;
-use crate::value::{compare, read_stored, search_key};
+use crate::value::{compare, read_operand, search_key};
 use crate::{Budget, Outcome};
 use crud::row::bucket_of_stored;
 use crud::scan::{Direction, contains};
@@ -192,6 +192,7 @@ impl<'a> Execution<'a> {
         let mut bucket = search.next_bucket(None);
         while let Some(current) = bucket {
             let run = run_in(current, prefix);
+            search.check_no_wide_keys(run, tuple, self.budget)?;
             let key = search.start_key_of(run, near);
             self.budget.charge(Budget::SEEK)?;
             let mut cursor = search.local.storage.seek(search.scan.table, 0, key.direction, &key.bytes)?;
@@ -262,7 +263,7 @@ impl Merge<'_> {
     fn head_of(&mut self, tuple: &Tuple) -> Outcome<Head> {
         let (search, mut value) = (self.search, Value::Null);
         let position = search.columns[self.prefix.len()];
-        read_stored(search.field(tuple, position)?, search.layout.table.columns[position].ty, &mut value)?;
+        read_operand(search.field(tuple, position)?, search.layout.table.columns[position].ty, &mut value)?;
         let start = self.tuples.len();
         self.tuples.extend_from_slice(&tuple.bytes);
         Ok(Head { value, descending: search.descending, tuple: start..self.tuples.len() })

@@ -8,7 +8,7 @@ use super::gather::KeyList;
 use super::storage::LocalRows;
 use super::{Consumer, Execution, Flow, Step};
 use crate::plan::{self, Scan};
-use crate::value::{prefix_range, read_stored, search_key};
+use crate::value::{prefix_range, read_operand, search_key, wide_number};
 use crate::{Budget, Outcome};
 use crud::Layout;
 use crud::compare::compare;
@@ -53,6 +53,8 @@ pub(super) struct BoundedScan<'s> {
     pub far: Option<Bound>,
     /// The number of leading fields that the scan reads.
     field_count: usize,
+    /// The parts of the key in which the scan would miss or misplace a [wide number](model::numeric::column).
+    numeric_parts: Vec<usize>,
 }
 
 /// The tuples of an index whose first key parts have given values.
@@ -101,6 +103,8 @@ impl<'a> Execution<'a> {
         let (layout, bucket_count) = local.table(scan.table)?;
         let columns = index_columns(layout, scan.index)?;
         let ty = columns.get(scan.prefix.len()).map_or(ColumnType::Text, |at| layout.table.columns[*at].ty);
+        // Any decimal can bound those of a NUMERIC, and its declared scale would make some bounds wide.
+        let ty = if ty.has_wide_numbers() { ColumnType::NUMERIC } else { ty };
         let (mut lower, mut upper) = (None, None);
         for (given, bound, inward) in
             [(&scan.range.lower, &mut lower, Ordering::Less), (&scan.range.upper, &mut upper, Ordering::Greater)]
@@ -131,6 +135,7 @@ impl<'a> Execution<'a> {
             near,
             far,
             field_count,
+            numeric_parts: numeric_parts(scan, layout, columns),
         }))
     }
 
@@ -173,6 +178,7 @@ impl<'a> Execution<'a> {
         consumer: Consumer<'_, 'a>,
     ) -> Step {
         let (storage, scan) = (search.local.storage, search.scan);
+        search.check_no_wide_keys(run, tuple, self.budget)?;
         let key = search.start_key_of(run, search.near.as_ref());
         self.budget.charge(Budget::SEEK)?;
         tuple.bytes.clear();
@@ -216,13 +222,46 @@ impl<'a> Execution<'a> {
         self.rows_read += 1;
         self.budget.charge(search.scan.columns.len())?;
         for (position, slot) in &search.scan.columns {
-            read_stored(search.field(tuple, *position)?, layout.table.columns[*position].ty, &mut self.frame[*slot])?;
+            read_operand(search.field(tuple, *position)?, layout.table.columns[*position].ty, &mut self.frame[*slot])?;
         }
         consumer(self)
     }
 }
 
+fn numeric_parts(scan: &Scan, layout: &Layout, columns: &[usize]) -> Vec<usize> {
+    let matters = |(part, at): &(usize, &usize)| match layout.table.columns[**at].ty {
+        ty if !ty.has_wide_numbers() => false,
+        _ if *part == scan.prefix.len() => !scan.range.is_open() || scan.order.is_some(),
+        ty => ty == ColumnType::NUMERIC && layout.table.numeric_key_columns().all(|key| key != **at),
+    };
+    columns.iter().enumerate().take(scan.prefix.len() + 1).filter(matters).map(|(part, _)| part).collect()
+}
+
 impl BoundedScan<'_> {
+    /// Box puts wide numbers after all decimals, so a run has its rows in order only if there are none.
+    #[inline]
+    pub fn check_no_wide_keys(&self, run: KeyPrefixRun<'_>, tuple: &mut Tuple, budget: &Budget) -> Outcome<()> {
+        for prefix in self.numeric_parts.iter().filter_map(|part| run.prefix.get(..*part)) {
+            let parent = KeyPrefixRun { prefix, is_bounded: true, ..run };
+            let key = self.start_key_of(parent, Some(&Bound::new(Value::Text(String::new()), true)));
+            budget.charge(Budget::SEEK)?;
+            let ascending = Direction::new(false, false);
+            tuple.bytes.clear();
+            if self
+                .local
+                .storage
+                .seek(self.scan.table, self.scan.index, ascending, &key.bytes)?
+                .next_into(&mut tuple.bytes)?
+            {
+                self.split(tuple, budget)?;
+                if self.has_key_prefix(tuple, KeyPrefixRun { is_bounded: false, ..parent }, &key)? {
+                    return Err(wide_number());
+                }
+            }
+        }
+        Ok(())
+    }
+
     #[inline]
     fn is_visible(&self, tuple: &Tuple) -> Result<bool> {
         let is_foreign = self.layout.is_sharded() && !contains(self.local.buckets, bucket_of_stored(&tuple.bytes)?);

@@ -291,8 +291,9 @@ impl<'r> Restricted<'r> {
                     is_one_run || self.needs.stops_after.is_some() || scan.sharding_key.is_some()
                 }
                 std::cmp::Ordering::Greater => {
-                    let is_nullable = self.source.table.columns[*position].nullable;
-                    is_one_run && (!is_nullable || wanted.nulls_first == natural.nulls_first)
+                    let column = &self.source.table.columns[*position];
+                    let has_order = !column.nullable || wanted.nulls_first == natural.nulls_first;
+                    is_one_run && has_order && !column.ty.has_wide_numbers()
                 }
             };
             if !is_possible {

@@ -6,6 +6,7 @@ mod literal;
 
 use crate::conversion::float_text;
 use crate::enums::EnumType;
+use crate::numeric::column::DeclaredDigits;
 use crate::{Code, ColumnType, Error, Result, Value, text};
 pub use literal::{
     DIMENSIONS_MAX, ELEMENTS_MAX, not_rectangular_error, parse, print, quote_if_needed, too_many_dimensions,
@@ -48,7 +49,7 @@ macro_rules! element_types {
 element_types! {
     Boolean, SmallInt, Integer, BigInt, Unsigned, Real, Double, Decimal { precision: u8, scale: u8 },
     Char { length: u32 }, Varchar { length: u32 }, Text, Varbinary, Uuid, Date, Time, Timestamp, TimestampTz, Json,
-    Jsonb, Interval, Inet, Bit { length: Option<u32>, is_varying: bool }
+    Jsonb, Interval, Inet, Bit { length: Option<u32>, is_varying: bool }, Numeric { digits: Option<DeclaredDigits> }
 }
 
 impl ColumnType {

@@ -1,6 +1,7 @@
 //! NUMERIC as in PostgreSQL: an exact number with a scale of its own, NaN, or an infinity.
 
 mod arithmetic;
+pub mod column;
 mod convert;
 mod fixed_point;
 pub mod narrow;

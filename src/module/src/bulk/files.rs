@@ -40,7 +40,10 @@ struct Opened<'a> {
 impl ColumnMetadata {
     /// The reader needs only the kind of a type. The cluster applies lengths and scales.
     fn into_column(self) -> (String, ColumnType) {
-        let kind = self.ty.split(['(', '[']).next().and_then(ColumnType::from_name).unwrap_or(ColumnType::Text);
+        let kind = match self.ty.split(['(', '[']).next() {
+            Some("numeric") => ColumnType::NUMERIC,
+            name => name.and_then(ColumnType::from_name).unwrap_or(ColumnType::Text),
+        };
         (self.name, if self.ty.ends_with("[]") { kind.array() } else { kind })
     }
 }

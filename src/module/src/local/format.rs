@@ -32,6 +32,9 @@ pub fn on_catalog_change(format: Format) {
     if format >= catalog::op::FORMAT_WITH_TRANSACTIONS {
         crate::host::logical_clock::enable_transactions();
     }
+    if format >= catalog::op::FORMAT_WITH_WIDE_NUMBERS {
+        crud::row::enable_infinities();
+    }
     if is_enabled_on_disk(format) {
         return;
     }

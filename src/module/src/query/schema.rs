@@ -567,6 +567,10 @@ impl Schema for CatalogSchema {
         self.client.is_some() && self.state.format >= catalog::op::FORMAT_WITH_BINDER
     }
 
+    fn supports_wide_numbers(&self) -> bool {
+        self.state.format >= catalog::op::FORMAT_WITH_WIDE_NUMBERS
+    }
+
     fn row_count(&self, table: TableId) -> Option<u64> {
         self.rows.get(&table).copied()
     }

@@ -442,27 +442,36 @@ fn primary_row(table: &Table) -> Vec<u8> {
         write_part(&mut parts, 0, "unsigned", false);
     }
     table.primary_key.iter().for_each(|column| write_column_part(&mut parts, table, *column));
-    index_row_of(table.id, 0, PRIMARY_INDEX_NAME, true, &parts)
+    index_row_of(table, 0, PRIMARY_INDEX_NAME, true, &table.primary_key, &parts)
 }
 
 fn index_row(table: &Table, index: &Index) -> Vec<u8> {
     let mut parts = Vec::new();
     msgpack::write_array_len(&mut parts, index.columns.len());
     index.columns.iter().for_each(|column| write_column_part(&mut parts, table, *column));
-    index_row_of(table.id, index.id, &index.name, index.unique, &parts)
+    index_row_of(table, index.id, &index.name, index.unique, &index.columns, &parts)
 }
 
 /// `[space id, index id, name, type, options, parts]`
-fn index_row_of(table: TableId, id: u32, name: &str, unique: bool, parts: &[u8]) -> Vec<u8> {
+fn index_row_of(table: &Table, id: u32, name: &str, unique: bool, columns: &[usize], parts: &[u8]) -> Vec<u8> {
+    // Vinyl's Bloom filters hash the bytes of a key, and would miss 1.0 in a search for 1. Secondary keys end with the
+    // primary one.
+    let has_own_scales = |at: &usize| table.columns[*at].ty.has_wide_numbers();
+    let omits_filter =
+        table.engine == model::Engine::Vinyl && columns.iter().chain(&table.primary_key).any(has_own_scales);
     let mut out = Vec::new();
     msgpack::write_array_len(&mut out, 6);
-    msgpack::write_uint(&mut out, table.into());
+    msgpack::write_uint(&mut out, table.id.into());
     msgpack::write_uint(&mut out, id.into());
     msgpack::write_str(&mut out, name);
     msgpack::write_str(&mut out, "tree");
-    msgpack::write_map_len(&mut out, 1);
+    msgpack::write_map_len(&mut out, 1 + usize::from(omits_filter));
     msgpack::write_str(&mut out, "unique");
     msgpack::write_bool(&mut out, unique);
+    if omits_filter {
+        msgpack::write_str(&mut out, "bloom_fpr");
+        msgpack::write_double(&mut out, 1.0);
+    }
     out.extend_from_slice(parts);
     out
 }

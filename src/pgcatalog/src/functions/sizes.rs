@@ -18,6 +18,7 @@ fn width(ty: ColumnType) -> u64 {
     match ty {
         ColumnType::Char { length } => length.into(),
         ColumnType::Varchar { length } => STRING_BYTES.min(length.into()),
+        ColumnType::Numeric { .. } => 8,
         ColumnType::Decimal { precision, .. } => u64::from(precision) / 2 + 1,
         ty => u64::try_from(Type::of_column(ty).0.length()).unwrap_or(STRING_BYTES),
     }

@@ -8,7 +8,7 @@ mod tokens;
 
 use crate::types::Type;
 use fields::{Fields, Problem};
-use model::temporal::MICROS_PER_DAY;
+use model::temporal::{MICROS_PER_DAY, is_infinite, parse_infinity};
 use model::text::{self, quoted};
 use model::{Code, ColumnType, Error, Result, Value, array, sqlstate};
 use zones::TimeZone;
@@ -122,6 +122,9 @@ impl DateContext {
 
     /// Returns days for a date, and otherwise microseconds.
     fn number(self, text: &str, ty: Type, order: DateOrder) -> Result<i64, Problem> {
+        if let Some(infinity) = parse_infinity(text).filter(|_| ty != Type::TIME) {
+            return Ok(infinity);
+        }
         let fields = Fields::read(text, self, order, ty == Type::TIME)?;
         let (days, time) = (fields.days()?, fields.time_of_day()?);
         if ty == Type::TIME {
@@ -131,6 +134,7 @@ impl DateContext {
         let local = days.saturating_mul(MICROS_PER_DAY).saturating_add(time.unwrap_or(0));
         match ty {
             Type::DATE => Ok(days),
+            _ if is_infinite(local) => Err(Problem::OutsideCalendar),
             Type::TIMESTAMP => Ok(local),
             _ => fields.zone.unwrap_or(self.zone).to_instant(local).ok_or(Problem::OutsideCalendar),
         }

@@ -88,7 +88,7 @@ pub(super) fn read_text(text: &str, ty: Type, style: &Style) -> Result<Value> {
         _ if ty.is_string() || ty.is_enum() => Value::Text(text.to_owned()),
         Type::BOOL => text::read(text, ColumnType::Boolean).map_err(invalid)?,
         Type::FLOAT4 | Type::FLOAT8 => Value::Double(float::read_text(text, ty)?),
-        Type::NUMERIC => Value::Decimal(numeric::read_text(text)?),
+        Type::NUMERIC => numeric::read_text(text)?,
         Type::BYTEA => Value::Bytes(text::escaped_bytes(text).map_err(invalid)?),
         Type::UUID => {
             let digits = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(text);
@@ -119,7 +119,7 @@ fn read_binary(bytes: &[u8], ty: Type, style: &Style) -> Result<Value> {
         Type::BOOL => Value::Boolean(exactly(bytes, ty)? != [0]),
         Type::FLOAT4 => Value::Double(f32::from_be_bytes(exactly(bytes, ty)?).into()),
         Type::FLOAT8 => Value::Double(f64::from_be_bytes(exactly(bytes, ty)?)),
-        Type::NUMERIC => Value::Decimal(numeric::read_binary(bytes)?),
+        Type::NUMERIC => numeric::read_binary(bytes)?,
         Type::BYTEA => Value::Bytes(bytes.to_vec()),
         Type::UUID => Value::Uuid(exactly(bytes, ty)?),
         Type::DATE | Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ => temporal::read_binary(bytes, ty)?,

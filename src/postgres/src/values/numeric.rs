@@ -3,10 +3,11 @@
 //! The binary one is four 16-bit numbers, and then the digits in base 10,000 without leading or trailing zeros. The
 //! numbers are the count of digits, the power of the first one, the sign, and the decimal places to show.
 
-use super::{invalid_binary, invalid_text, out_of_range, take, write_digits, write_formatted};
+use super::{invalid_binary, take, write_digits, write_formatted};
 use crate::types::Type;
 use model::decimal::DIGITS_MAX;
-use model::{Decimal, Error, Result};
+use model::numeric::{Numeric, SCALE_MAX};
+use model::{Decimal, Result, Value};
 
 const BASE: u128 = 10_000;
 const BASE_DIGITS: i32 = 4;
@@ -14,6 +15,7 @@ const POSITIVE: u16 = 0;
 const NEGATIVE: u16 = 0x4000;
 /// The signs of NaN and of the infinities.
 const SPECIAL_SIGNS: [u16; 3] = [0xc000, 0xd000, 0xf000];
+const SPECIAL_NAMES: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
 
 pub(super) fn write_text(decimal: Decimal, out: &mut Vec<u8>) {
     if decimal.unscaled < 0 {
@@ -52,7 +54,7 @@ pub(super) fn write_binary(decimal: Decimal, out: &mut Vec<u8>) {
 /// The numbers of the binary format, for the text that a result has in place of a number that no decimal holds. None for
 /// any other text.
 pub(super) fn wide_header_and_digits(text: &str) -> Option<Vec<u16>> {
-    if let Some(special) = ["NaN", "Infinity", "-Infinity"].iter().position(|name| *name == text) {
+    if let Some(special) = SPECIAL_NAMES.iter().position(|name| *name == text) {
         return Some(vec![0, 0, SPECIAL_SIGNS[special], 0]);
     }
     let (sign, magnitude) = text.strip_prefix('-').map_or((POSITIVE, text), |rest| (NEGATIVE, rest));
@@ -73,46 +75,41 @@ pub(super) fn wide_header_and_digits(text: &str) -> Option<Vec<u16>> {
     Some([&[count, i16::try_from(weight).ok()? as u16, sign, scale][..], digits].concat())
 }
 
-#[cold]
-fn not_representable(text: &str) -> Error {
-    out_of_range(text, Type::NUMERIC).with_hint(format!("a numeric is finite, and has at most {DIGITS_MAX} digits"))
+/// Returns a decimal, or the text of a number that none holds.
+pub(super) fn read_text(text: &str) -> Result<Value> {
+    text.parse().map(Value::Decimal).or_else(|_| text.parse::<Numeric>().map(Value::from))
 }
 
-pub(super) fn read_text(text: &str) -> Result<Decimal> {
-    text.parse().map_err(|_| match text.trim().parse::<f64>() {
-        Ok(_) => not_representable(text),
-        Err(_) => invalid_text(text, Type::NUMERIC),
-    })
-}
-
-pub(super) fn read_binary(mut bytes: &[u8]) -> Result<Decimal> {
+/// Like `read_text`.
+pub(super) fn read_binary(mut bytes: &[u8]) -> Result<Value> {
     let mut next = || take(&mut bytes, Type::NUMERIC).map(u16::from_be_bytes);
     let (count, weight, sign, scale) = (next()?, next()? as i16, next()?, next()?);
-    if SPECIAL_SIGNS.contains(&sign) {
-        return Err(not_representable(if sign == SPECIAL_SIGNS[0] { "NaN" } else { "Infinity" }));
+    if let Some(special) = SPECIAL_SIGNS.iter().position(|it| *it == sign) {
+        return Ok(Value::Text(SPECIAL_NAMES[special].into()));
     }
-    if !matches!(sign, POSITIVE | NEGATIVE) || bytes.len() != 2 * usize::from(count) {
+    let digits = || bytes.chunks_exact(2).map(|pair| u128::from(u16::from_be_bytes([pair[0], pair[1]])));
+    let is_valid = matches!(sign, POSITIVE | NEGATIVE) && bytes.len() == 2 * usize::from(count);
+    if !is_valid || u32::from(scale) > SCALE_MAX || digits().any(|digit| digit >= BASE) {
         return Err(invalid_binary(Type::NUMERIC));
     }
-    let too_long = || not_representable(&format!("{count} digits of base {BASE}, with {scale} decimal places"));
-    let scale = u8::try_from(scale).ok().filter(|scale| usize::from(*scale) <= DIGITS_MAX).ok_or_else(too_long)?;
-    let mut unscaled: u128 = 0;
-    for (at, pair) in bytes.chunks_exact(2).enumerate() {
-        let digit = u128::from(u16::from_be_bytes([pair[0], pair[1]]));
-        if digit >= BASE {
-            return Err(invalid_binary(Type::NUMERIC));
+    // The power of ten of each digit in the unscaled number. As in PostgreSQL, digits beyond the scale are dropped.
+    let places = |at: usize| (i32::from(weight) - at as i32) * BASE_DIGITS + i32::from(scale);
+    let unscaled = digits().enumerate().try_fold(0u128, |sum, (at, digit)| {
+        let power = 10u128.checked_pow(places(at).unsigned_abs());
+        match places(at) < 0 || digit == 0 {
+            true => sum.checked_add(power.map_or(0, |power| digit / power)),
+            false => sum.checked_add(power?.checked_mul(digit)?),
         }
-        // As in PostgreSQL, digits beyond the scale are dropped.
-        let places = (i32::from(weight) - at as i32) * BASE_DIGITS + i32::from(scale);
-        let power = 10u128.checked_pow(places.unsigned_abs());
-        let term = match places < 0 || digit == 0 {
-            true => Some(power.map_or(0, |power| digit / power)),
-            false => power.and_then(|power| power.checked_mul(digit)),
-        };
-        unscaled = term.and_then(|term| unscaled.checked_add(term)).ok_or_else(too_long)?;
+    });
+    if let Some(unscaled) = unscaled.filter(|it| *it < 10u128.pow(DIGITS_MAX as u32))
+        && usize::from(scale) <= DIGITS_MAX
+    {
+        let signed = if sign == NEGATIVE { -(unscaled as i128) } else { unscaled as i128 };
+        return Ok(Value::Decimal(Decimal::new(signed, scale as u8)));
     }
-    if unscaled >= 10u128.pow(DIGITS_MAX as u32) {
-        return Err(too_long());
-    }
-    Ok(Decimal::new(if sign == NEGATIVE { -(unscaled as i128) } else { unscaled as i128 }, scale))
+    let mut text: String = digits().map(|digit| format!("{digit:04}")).collect();
+    let length = usize::try_from(places(0) + BASE_DIGITS).unwrap_or(0);
+    text.truncate(length);
+    text.extend(std::iter::repeat_n('0', length - text.len()));
+    read_text(&format!("{}0{text}e-{scale}", if sign == NEGATIVE { "-" } else { "" }))
 }

@@ -161,7 +161,10 @@ impl Writer<'_> {
             (Value::Boolean(truth), _) if is_string => self.put(if *truth { b"true" } else { b"false" }),
             (Value::Double(double), _) if is_string || matches!(ty, Type::FLOAT4 | Type::FLOAT8) => self.float(*double),
             (Value::Double(double), Type::NUMERIC | Type::INT2 | Type::INT4 | Type::INT8) => {
-                self.value(&Value::Decimal(numeric::read_text(&double.to_string())?))
+                match numeric::read_text(&double.to_string())? {
+                    Value::Text(wide) if ty == Type::NUMERIC => self.string(wide.as_bytes()),
+                    number => self.value(&number),
+                }
             }
             (Value::Decimal(decimal), _) if is_string || ty == Type::NUMERIC => self.decimal(*decimal),
             (Value::Decimal(decimal), Type::FLOAT4 | Type::FLOAT8) => self.float(decimal.to_f64()),
@@ -321,6 +324,7 @@ impl Writer<'_> {
                 array.write_external(&mut encoded);
                 self.array(&mut Reader::new(&encoded))
             }
+            Value::Text(wide) if self.ty == Type::NUMERIC => self.string(wide.as_bytes()),
             value => self.value(&value),
         }
     }

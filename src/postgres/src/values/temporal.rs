@@ -8,6 +8,7 @@ use crate::datetime::{DateContext, value_of};
 use crate::types::Type;
 use model::interval::{self, Interval};
 use model::temporal::{MICROS_PER_DAY, MICROS_PER_SECOND, civil_from_days, days_from_civil};
+use model::temporal::{infinity_name, is_infinite, narrow_date, parse_infinity, widen_date};
 use model::{Error, Result, Value};
 
 /// The days from 1970-01-01 to 2000-01-01.
@@ -52,6 +53,9 @@ impl Scanner<'_> {
 
 /// Parses a date or a time in the text form of results. Returns days for a date, and otherwise microseconds.
 pub(super) fn parse_result_text(text: &[u8], ty: Type) -> Option<i64> {
+    if ty != Type::TIME && text.ends_with(b"infinity") {
+        return parse_infinity(str::from_utf8(text).ok()?);
+    }
     let mut scanner = Scanner(text);
     let number = match ty {
         Type::DATE => scanner.date()?,
@@ -65,8 +69,9 @@ pub(super) fn parse_result_text(text: &[u8], ty: Type) -> Option<i64> {
 /// Appends the result of `parse_result_text` in the binary format. None if it is out of range.
 pub(super) fn write_binary(number: i64, ty: Type, out: &mut Vec<u8>) -> Option<()> {
     match ty {
+        Type::DATE if is_infinite(number) => out.extend(narrow_date(number)?.to_be_bytes()),
         Type::DATE => out.extend(i32::try_from(number - EPOCH_DAYS).ok()?.to_be_bytes()),
-        Type::TIME => out.extend(number.to_be_bytes()),
+        _ if ty == Type::TIME || is_infinite(number) => out.extend(number.to_be_bytes()),
         _ => out.extend(number.checked_sub(EPOCH_MICROS)?.to_be_bytes()),
     }
     Some(())
@@ -74,6 +79,9 @@ pub(super) fn write_binary(number: i64, ty: Type, out: &mut Vec<u8>) -> Option<(
 
 /// Appends an instant as the local time at an offset east of Greenwich, followed by that offset.
 pub(super) fn write_instant(instant_us: i64, offset_s: i32, out: &mut Vec<u8>) {
+    if let Some(name) = infinity_name(instant_us) {
+        return out.extend_from_slice(name.as_bytes());
+    }
     let local = instant_us.saturating_add(i64::from(offset_s) * MICROS_PER_SECOND);
     let ((year, month, day), time) =
         (civil_from_days(local.div_euclid(MICROS_PER_DAY)), local.rem_euclid(MICROS_PER_DAY));
@@ -105,27 +113,18 @@ pub(super) fn write_instant(instant_us: i64, offset_s: i32, out: &mut Vec<u8>) {
 
 #[cold]
 pub(crate) fn outside_calendar(text: &str, ty: Type) -> Error {
-    let hint = if ty == Type::TIME { "a time is below 24:00" } else { "the years are 1 to 9999, without infinity" };
+    let hint = if ty == Type::TIME { "a time is below 24:00" } else { "the years are 1 to 9999" };
     out_of_range(text, ty).with_hint(hint)
 }
 
 pub(super) fn read_binary(bytes: &[u8], ty: Type) -> Result<Value> {
     let (sent, epoch) = match ty {
-        Type::DATE => (i64::from(i32::from_be_bytes(exactly(bytes, ty)?)), EPOCH_DAYS),
+        Type::DATE => (widen_date(i32::from_be_bytes(exactly(bytes, ty)?)), EPOCH_DAYS),
         Type::TIME => (i64::from_be_bytes(exactly(bytes, ty)?), 0),
         _ => (i64::from_be_bytes(exactly(bytes, ty)?), EPOCH_MICROS),
     };
-    value_of(sent.saturating_add(epoch), ty).ok_or_else(|| outside_calendar(&binary_as_text(sent, ty), ty))
-}
-
-/// Names a number of the binary format in an error. The ends of its range stand for the infinities, which drivers also
-/// send for the first and the last date of their language.
-fn binary_as_text(sent: i64, ty: Type) -> String {
-    let (min, max) = if ty == Type::DATE { (i64::from(i32::MIN), i64::from(i32::MAX)) } else { (i64::MIN, i64::MAX) };
-    if ty == Type::TIME || (sent != min && sent != max) {
-        return sent.to_string();
-    }
-    String::from(if sent == min { "-infinity" } else { "infinity" })
+    let number = if is_infinite(sent) { Some(sent) } else { sent.checked_add(epoch).filter(|it| !is_infinite(*it)) };
+    number.and_then(|number| value_of(number, ty)).ok_or_else(|| outside_calendar(&sent.to_string(), ty))
 }
 
 /// Tries the form of results first, which most values have.

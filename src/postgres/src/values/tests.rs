@@ -100,9 +100,9 @@ fn invalid_input_is_refused() {
         (Type::INT4, "2147483648", Code::ValueOutOfRange),
         (Type::FLOAT4, "1e39", Code::ValueOutOfRange),
         (Type::FLOAT8, "1e-400", Code::ValueOutOfRange),
-        (Type::NUMERIC, "NaN", Code::ValueOutOfRange),
+        (Type::NUMERIC, "1e131072", Code::ValueOutOfRange),
         (Type::DATE, "2021-02-29", Code::WrongType),
-        (Type::DATE, "infinity", Code::ValueOutOfRange),
+        (Type::DATE, "10000-01-01", Code::ValueOutOfRange),
         (Type::DATE, "0001-01-01 BC", Code::ValueOutOfRange),
         (Type::TIMESTAMPTZ, "2020-01-01 00:00+16", Code::WrongType),
         (Type::JSON, "{", Code::WrongType),
@@ -117,16 +117,21 @@ fn invalid_input_is_refused() {
 }
 
 #[test]
-fn a_binary_infinity_is_refused_by_name() {
-    for (ty, bytes, quoted) in [
-        (Type::DATE, i32::MIN.to_be_bytes().to_vec(), "\"-infinity\""),
-        (Type::DATE, i32::MAX.to_be_bytes().to_vec(), "\"infinity\""),
-        (Type::TIMESTAMP, i64::MIN.to_be_bytes().to_vec(), "\"-infinity\""),
-        (Type::TIMESTAMPTZ, i64::MAX.to_be_bytes().to_vec(), "\"infinity\""),
-        (Type::TIME, i64::MAX.to_be_bytes().to_vec(), "\"9223372036854775807\""),
+fn the_ends_of_the_binary_range_are_the_infinities() {
+    for (ty, bytes, text) in [
+        (Type::DATE, i32::MIN.to_be_bytes().to_vec(), "-infinity"),
+        (Type::DATE, i32::MAX.to_be_bytes().to_vec(), "infinity"),
+        (Type::TIMESTAMP, i64::MIN.to_be_bytes().to_vec(), "-infinity"),
+        (Type::TIMESTAMPTZ, i64::MAX.to_be_bytes().to_vec(), "infinity"),
     ] {
-        let error = read_value(&bytes, ty, Format::Binary, &Style::default()).unwrap_err();
-        assert_eq!(error.message, format!("value {quoted} is out of range for type {ty}"));
+        let (style, value) =
+            (in_zone("Asia/Tokyo"), read_value(&bytes, ty, Format::Binary, &Style::default()).unwrap());
+        assert_eq!(written(&value, ty, Format::Text, &style).unwrap(), text.as_bytes());
+        assert_eq!(written(&value, ty, Format::Binary, &style).unwrap(), bytes);
+    }
+    for (ty, number) in [(Type::TIME, i64::MAX), (Type::TIMESTAMP, i64::MAX - 1)] {
+        let error = read_value(&number.to_be_bytes(), ty, Format::Binary, &Style::default()).unwrap_err();
+        assert_eq!(error.message, format!("value \"{number}\" is out of range for type {ty}"));
     }
 }
 

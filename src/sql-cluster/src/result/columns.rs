@@ -93,7 +93,7 @@ impl From<ColumnType> for ResultType {
             ColumnType::BigInt | ColumnType::Unsigned => Self::BigInt,
             ColumnType::Real => Self::Real,
             ColumnType::Double => Self::Double,
-            ColumnType::Decimal { .. } => Self::Decimal,
+            ColumnType::Decimal { .. } | ColumnType::Numeric { .. } => Self::Decimal,
             ColumnType::Char { length } => Self::Char { length },
             ColumnType::Varchar { .. } | ColumnType::Text => Self::Text,
             ColumnType::Varbinary => Self::Varbinary,

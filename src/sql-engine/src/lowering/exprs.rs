@@ -14,6 +14,7 @@ use light::{Expr, Slot};
 use model::program::Comparison;
 use model::{Result, Value};
 use sql_functions::functions::markers::PAD_FUNCTION;
+use sql_functions::functions::packed_numbers;
 use sql_functions::functions::session::SESSION_VALUE;
 
 impl Lowering<'_> {
@@ -213,7 +214,11 @@ impl Lowering<'_> {
             ("integer_subtract", [a, b]) => return self.arithmetic(whole, Subtract, [a, b], scope),
             ("integer_multiply", [a, b]) => return self.arithmetic(whole, Multiply, [a, b], scope),
             ("coalesce" | "nvl", _) => Expr::Coalesce(self.in_sequence(args, scope)?),
-            ("as_written", [value, _]) => self.lower_subexpression(value, scope)?,
+            ("as_written" | packed_numbers::AS_RESULT, [value, _]) => self.lower_subexpression(value, scope)?,
+            (packed_numbers::AS_DECIMAL, [value, _]) => {
+                let DataType::Decimal128(_, scale) = checked(whole.get_type(&*scope.schema))? else { return Ok(None) };
+                Expr::Convert(Conversion::ToDecimal { scale: scale.unsigned_abs() }, self.boxed(value, scope)?)
+            }
             // A plan without arguments, not even the time, is run once and never cached.
             (SESSION_VALUE, [value]) if self.parameters.types.is_empty() => self.lower_subexpression(value, scope)?,
             ("trim_padding", [value]) => Expr::Convert(Conversion::TrimPadding, self.boxed(value, scope)?),

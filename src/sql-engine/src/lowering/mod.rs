@@ -91,7 +91,7 @@ pub fn lower_projection(plan: &LogicalPlan, parameters: &Parameters) -> Result<P
     if !lowering.pending.is_empty() || !lowering.uncorrelated.is_empty() {
         return Err(unsupported("it has a subquery in RETURNING or ON CONFLICT"));
     }
-    Ok(Projection { condition, values, types: stored_types(plan) })
+    Ok(Projection { condition, values, types: stored_types(plan), has_own_scales: false })
 }
 
 fn stored_types(plan: &LogicalPlan) -> Vec<Option<ColumnType>> {

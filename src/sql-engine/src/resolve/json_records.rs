@@ -41,7 +41,7 @@ pub(super) fn take_table_columns(
     })?;
     arguments.remove(0);
     let definition = |column: &Column| {
-        let mut ty = data_type_of(column.ty)?;
+        let mut ty = data_type_of(column.ty.with_numeric_as_decimal())?;
         if let DataType::Time(digits, _) | DataType::Timestamp(digits, _) = &mut ty {
             *digits = rounded_digits(column.spelling).map(u64::from);
         }

@@ -4,7 +4,7 @@ use model::ColumnType;
 use sql_syntax::UNNAMED_COLUMN;
 use sql_syntax::fold_case;
 use sql_syntax::interpreted::Callee;
-use sql_syntax::types::{column_type, spelling, user_type_name};
+use sql_syntax::types::{cast_type, spelling, user_type_name};
 use sqlparser::ast::{
     AccessExpr, ArrayElemTypeDef, DataType, Expr, ObjectNamePart, SelectItem, SetExpr, TrimWhereField,
 };
@@ -112,7 +112,7 @@ fn type_name(ty: &DataType) -> String {
         ) => return type_name(inner),
         _ => {}
     }
-    let name = match column_type(ty) {
+    let name = match cast_type(ty) {
         Ok(T::Boolean) => "bool",
         Ok(T::SmallInt) => "int2",
         Ok(T::Integer) => "int4",
@@ -120,7 +120,7 @@ fn type_name(ty: &DataType) -> String {
         Ok(T::Unsigned) => "unsigned",
         Ok(T::Real) => "float4",
         Ok(T::Double) => "float8",
-        Ok(T::Decimal { .. }) => "numeric",
+        Ok(T::Decimal { .. } | T::Numeric { .. }) => "numeric",
         Ok(T::Char { .. }) => "bpchar",
         Ok(T::Varchar { .. }) => "varchar",
         Ok(T::Text) if spelling(ty).is_some() => "varchar",

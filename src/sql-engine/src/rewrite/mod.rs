@@ -77,6 +77,7 @@ pub fn rewrite_query(
     if !schema.supports_jsonb() {
         sql_syntax::jsonb::spell_as_json(query)?;
     }
+    numeric_casts::limit_precisions(query)?;
     array_casts::rewrite_array_casts(query)?;
     named_casts::rewrite_as_calls(query, schema)?;
     if !schema.supports_format_14() {

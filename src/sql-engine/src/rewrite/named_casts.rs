@@ -70,7 +70,7 @@ impl walk::RewritingVisitor for Rewriter<'_> {
             match user_type_name(element).and_then(|name| self.schema.user_type(&name)) {
                 Some(UserType::Domain(_)) if depth > 0 => return refuse("for a domain"),
                 Some(UserType::Domain(domain)) => {
-                    let mut base = data_type_of(domain.ty)?;
+                    let mut base = data_type_of(domain.ty.with_numeric_as_decimal())?;
                     if let DataType::Time(digits, _) | DataType::Timestamp(digits, _) = &mut base {
                         *digits = rounded_digits(domain.spelling).map(u64::from);
                     }

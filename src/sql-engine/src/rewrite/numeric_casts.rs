@@ -16,7 +16,7 @@ use model::{Code, ColumnType, Error, Result, Value};
 use sql_functions::functions::exact_numeric::{self, decimal_from_float, too_many_digits};
 use sql_syntax::literal;
 use sql_syntax::parameter::{FRACTION_DIGITS_MAX, ParameterType, Parameters, fraction_digits};
-use sql_syntax::types::{array_type, column_type, dimensions_and_element, is_plain_numeric};
+use sql_syntax::types::{array_type, column_type, dimensions_and_element, is_plain_numeric, limit_cast_precision};
 use sql_syntax::walk;
 use sqlparser::ast::{
     self, BinaryOperator, CastKind, DataType, ExactNumberInfo, Expr, Function, FunctionArg, FunctionArgExpr,
@@ -35,6 +35,20 @@ const FACTOR_SCALE: u8 = 12;
 /// placeholder, so that the plan cannot be cached.
 pub fn rewrite(query: &mut Query, parameters: Option<&Parameters>) -> Result<()> {
     walk::change(query, &mut Rewriter { parameters, grouped: Vec::new(), row_scale: ROW_SCALE })
+}
+
+/// Applies `limit_cast_precision` to each cast of a query, for all protocols.
+pub fn limit_precisions(query: &mut Query) -> Result<()> {
+    struct Casts;
+    impl walk::RewritingVisitor for Casts {
+        fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            if let Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, data_type, .. } = expr {
+                limit_cast_precision(data_type);
+            }
+            Ok(())
+        }
+    }
+    walk::change(query, &mut Casts)
 }
 
 struct Rewriter<'a> {

@@ -17,11 +17,13 @@ use datafusion::arrow::datatypes::{
     ArrowPrimitiveType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type,
     SchemaRef, Time64MicrosecondType, TimestampMicrosecondType,
 };
+use model::temporal::narrow_date;
 use model::value::UUID_EXT_TYPE;
 use model::{Code, ColumnType, Decimal, Error, Result, Table, Value, decimal};
 use sql_cluster::{ColumnarCopyState, TupleBatch};
 use sql_functions::functions::arrays::build_list_array;
 use sql_functions::functions::intervals::parse_intervals;
+use sql_functions::functions::packed_numbers::pack;
 use sql_functions::types::normalize_zero;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -248,7 +250,7 @@ fn decode_column(bytes: &[u8], starts: &[u32], ty: ColumnType) -> Option<ArrayRe
         T::BigInt | T::Unsigned => primitive::<Int64Type>(bytes, starts, |at| integer(bytes, at))?,
         T::Real => primitive::<Float32Type>(bytes, starts, |at| double(bytes, at).map(|d| normalize_zero(d) as f32))?,
         T::Double => primitive::<Float64Type>(bytes, starts, |at| double(bytes, at).map(normalize_zero))?,
-        T::Date => primitive::<Date32Type>(bytes, starts, |at| integer(bytes, at)?.try_into().ok())?,
+        T::Date => primitive::<Date32Type>(bytes, starts, |at| narrow_date(integer(bytes, at)?))?,
         T::Time => primitive::<Time64MicrosecondType>(bytes, starts, |at| integer(bytes, at))?,
         T::Timestamp => primitive::<TimestampMicrosecondType>(bytes, starts, |at| integer(bytes, at))?,
         T::TimestampTz => {
@@ -265,6 +267,7 @@ fn decode_column(bytes: &[u8], starts: &[u32], ty: ColumnType) -> Option<ArrayRe
         T::Char { .. } | T::Varchar { .. } | T::Text | T::Json | T::Jsonb | model::canonical_text_types!() => {
             decode_text(bytes, starts)?
         }
+        T::Numeric { .. } => decode_numbers(bytes, starts)?,
         T::Interval => parse_intervals(decode_text(bytes, starts)?.as_string_view()).ok()?,
         T::Array(element) => decode_arrays(bytes, starts, element.into())?,
         T::Uuid => decode_uuid(bytes, starts)?,
@@ -438,6 +441,21 @@ fn decode_binary(bytes: &[u8], starts: &[u32]) -> Option<ArrayRef> {
         } else {
             builder.append_value(string(bytes, start as usize)?);
         }
+    }
+    Some(Arc::new(builder.finish()))
+}
+
+fn decode_numbers(bytes: &[u8], starts: &[u32]) -> Option<ArrayRef> {
+    let (mut builder, mut packed) = (BinaryViewBuilder::with_capacity(starts.len()), Vec::new());
+    for &start in starts {
+        if is_null(bytes, start) {
+            builder.append_null();
+            continue;
+        }
+        let value = model::msgpack::Reader::new(bytes.get(start as usize..)?).value().ok()?;
+        packed.clear();
+        pack(&value, &mut packed);
+        builder.append_value(&packed);
     }
     Some(Arc::new(builder.finish()))
 }

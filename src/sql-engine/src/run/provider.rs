@@ -1,6 +1,7 @@
 //! Presents the catalog to DataFusion's planner: tables with their columns, row counts and indexes, and functions.
 
 use crate::plan::semantics::materialize::SharedSubplan;
+use crate::plan::semantics::numeric_columns::with_decimals;
 use crate::run::ranges::{can_narrow_scan, choose_access_path};
 use crate::run::scan::{ScanExec, ScanStatistics};
 use crate::run::series::{self, Series};
@@ -138,6 +139,8 @@ pub struct CatalogContext<'a> {
     pub params: &'a [Value],
     /// Gives a plan our semantics. Expressions that are evaluated during planning need them before the rest does.
     pub apply_rules: &'a dyn Fn(LogicalPlan) -> DfResult<LogicalPlan>,
+    /// Whether the planner takes a NUMERIC whose values have their own scales as it is stored.
+    pub has_own_scales: bool,
 }
 
 impl CatalogContext<'_> {
@@ -191,7 +194,10 @@ impl ContextProvider for CatalogContext<'_> {
         let arrow = Arc::new(table_schema(&table).project(&columns)?);
         let (schema, scans) = (self.schema.clone(), self.scans.clone());
         let ignores_statistics = AtomicBool::new(false);
-        Ok(provider_as_source(Arc::new(ClusterTable { table, columns, arrow, schema, scans, ignores_statistics })))
+        let types: Vec<_> = columns.iter().map(|at| table.columns[*at].ty).collect();
+        let source =
+            provider_as_source(Arc::new(ClusterTable { table, columns, arrow, schema, scans, ignores_statistics }));
+        if self.has_own_scales { Ok(source) } else { with_decimals(name.table(), source, &types) }
     }
 
     fn get_table_function_source(&self, name: &str, args: Vec<Expr>) -> DfResult<Arc<dyn TableSource>> {

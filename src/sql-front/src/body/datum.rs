@@ -6,9 +6,9 @@ use model::types::{DECIMAL_PRECISION_MAX, TypeSpelling};
 use model::{Code, ColumnType, Error, Result, Table, Value, sqlstate};
 use std::sync::Arc;
 
-/// The type of a NUMERIC that a typed tree has computed. It has its own scale, and is text if no decimal holds it. Only
-/// variables have this type: `values::narrowed` converts it for all other places.
-pub const EXACT_NUMERIC: ColumnType = ColumnType::Decimal { precision: 0, scale: 0 };
+/// The type of a NUMERIC that a typed tree has computed. It has its own scale, and is text if no decimal holds it.
+/// `values::narrowed` converts it for the places that the binder does not plan.
+pub const EXACT_NUMERIC: ColumnType = ColumnType::NUMERIC;
 
 #[derive(Clone, Debug)]
 pub enum Datum {
@@ -68,7 +68,6 @@ impl Scalar {
     /// A NUMERIC without a precision keeps the scale of its value, which then becomes that of its type.
     pub fn new(value: Value, ty: ColumnType) -> Self {
         let ty = match (&value, ty) {
-            (_, EXACT_NUMERIC) => ty,
             (Value::Decimal(number), ColumnType::Decimal { scale, .. }) if number.scale != scale => {
                 ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, scale: number.scale }
             }

@@ -87,7 +87,7 @@ impl ColumnReference {
             let message = "a domain in the signature of a routine is not supported";
             return Err(error_at(Code::Unsupported, message, names.text, self.column.at).with_hint("use its base type"));
         }
-        Ok(column.ty)
+        Ok(column.ty.with_numeric_as_decimal())
     }
 }
 

@@ -33,8 +33,12 @@ fn is_integer(ty: Type) -> bool {
     matches!(ty, Type::INT2 | Type::INT4 | Type::INT8)
 }
 
+fn is_float(ty: Type) -> bool {
+    matches!(ty, Type::FLOAT4 | Type::FLOAT8)
+}
+
 fn is_number(ty: Type) -> bool {
-    is_integer(ty) || matches!(ty, Type::NUMERIC | Type::FLOAT4 | Type::FLOAT8)
+    is_integer(ty) || is_float(ty) || ty == Type::NUMERIC
 }
 
 /// Whether the literal of a value of type `ty` is compared with a column as that value is.
@@ -205,6 +209,10 @@ impl Uses<'_> {
                 if is_integer(target) && column_name(left).is_some_and(|name| name == column.name) =>
             {
                 self.keep_plain(right, is_integer);
+            }
+            // The storage would keep all digits of a float, and a cast keeps 15.
+            _ if column.ty.has_wide_numbers() => {
+                self.keep_plain(value, |ty| !is_float(ty) && is_stored_alike(ty, target))
             }
             _ => self.keep_plain(value, |ty| is_stored_alike(ty, target)),
         }

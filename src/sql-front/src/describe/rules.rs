@@ -4,7 +4,7 @@ use model::Value;
 use model::user_type::UserType;
 use postgres::types::{Field, NO_MODIFIER, Type};
 use sql_cluster::Schema;
-use sql_syntax::types::{column_type, dimensions_and_element, spelling, user_type_name};
+use sql_syntax::types::{cast_type, dimensions_and_element, spelling, user_type_name};
 use sqlparser::ast::{BinaryOperator, DataType, Expr};
 
 /// The type of a string literal, of NULL and of a new parameter, until their context decides it.
@@ -102,7 +102,7 @@ pub fn cast_target_type(written: &DataType, schema: &dyn Schema) -> InferredType
     let (dimensions, element) = dimensions_and_element(written);
     let name = element.to_string().to_lowercase();
     let mut domain = None;
-    let (ty, modifier) = match (element, column_type(element)) {
+    let (ty, modifier) = match (element, cast_type(element)) {
         (DataType::Interval { .. }, _) => (Type::INTERVAL, NO_MODIFIER),
         (DataType::Custom(..), _) if name == "bpchar" => (Type::BPCHAR, NO_MODIFIER),
         (_, Ok(ty)) => Type::of_spelling(ty, spelling(element)),

@@ -121,7 +121,7 @@ impl Arbiter {
             if row[*at].is_null() {
                 return None;
             }
-            row[*at].write_stored(&mut bytes);
+            row[*at].write_key(&mut bytes);
         }
         Some(bytes)
     }

@@ -90,7 +90,8 @@ impl DmlExecution<'_> {
             None => Vec::new(),
             Some((mut assignments, read)) => {
                 let operands: Vec<Value> = read.iter().map(|at| row[*at].clone()).collect();
-                match self.evaluate_assignments(&mut assignments, &[&operands]) {
+                let columns = read.iter().map(|at| &target.table.columns[*at]);
+                match self.evaluate_assignments(&mut assignments, columns, &[&operands]) {
                     Assigned::Values(values) => values,
                     Assigned::Skipped | Assigned::NeedsQuery => return Ok(None),
                 }
@@ -205,6 +206,6 @@ fn constant(expr: &Expr, ty: ColumnType, zone: TimeZone) -> Option<Value> {
             text::assignment_cast(operand, to).ok().filter(|_| is_read && !text::is_text(to))
         }
         Expr::TypedString(_) => None,
-        other => literal::constant_value(other)?.ok(),
+        other => literal::exact_constant(other)?.ok(),
     }
 }

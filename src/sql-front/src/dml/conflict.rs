@@ -198,7 +198,7 @@ impl DmlExecution<'_> {
         let mut assignments = self.lower_assignments(query, &target_types(table, 0, &update.set))?;
         let mut new = Vec::with_capacity(pairs.len());
         for (at, pair) in pairs.iter().enumerate() {
-            match self.evaluate_assignments(&mut assignments, &[&pair.old, &pair.excluded]) {
+            match self.evaluate_assignments(&mut assignments, &table.columns, &[&pair.old, &pair.excluded]) {
                 Assigned::Values(values) => new.push((at, values)),
                 Assigned::Skipped => {}
                 Assigned::NeedsQuery => return None,

@@ -234,7 +234,7 @@ fn constants(
             Some(value @ (Value::Decimal(_) | Value::Date(_) | Value::Timestamp(_) | Value::TimestampTz(_))) => {
                 Some(Ok(Some(value.clone())))
             }
-            _ => literal::constant_value(expr).map(|value| value.map(Some)),
+            _ => literal::exact_constant(expr).map(|value| value.map(Some)),
         }
     };
     let rows: Option<Vec<Vec<Result<Option<Value>>>>> =

@@ -120,10 +120,13 @@ fn sql_type(ty: ColumnType) -> String {
         T::Real => "REAL".into(),
         T::Double => "DOUBLE PRECISION".into(),
         T::Decimal { precision, scale } => format!("DECIMAL({precision}, {scale})"),
+        T::Numeric { .. } => sql_type(ty.with_numeric_as_decimal()),
         T::Char { length } => format!("CHAR({length})"),
         T::Varchar { .. } | T::Text => "VARCHAR".into(),
         T::Jsonb => "JSONB".into(),
-        T::Json | T::Uuid | T::Interval | model::canonical_text_types!() | T::Array(_) => ty.to_string(),
+        T::Json | T::Uuid | T::Interval | model::canonical_text_types!() | T::Array(_) => {
+            ty.with_numeric_as_decimal().to_string()
+        }
         T::Varbinary => "BYTEA".into(),
         T::Date => "DATE".into(),
         T::Time => "TIME".into(),

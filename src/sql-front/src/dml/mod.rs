@@ -240,7 +240,7 @@ impl DmlExecution<'_> {
         }
         let (columns, mut rows) = (stream.columns().to_vec(), Vec::new());
         let (sources, uses_binder) = (stream.stored_types(), self.cluster.schema().uses_binder());
-        let casts = SourceCasts::new(&sources, targets);
+        let casts = SourceCasts::of_query(&sources, targets, &*self.cluster.schema());
         while let Some(mut batch) = stream.next_values().await? {
             if uses_binder {
                 batch.iter_mut().try_for_each(|row| wide_numbers::round_row(row, &sources, targets))?;
@@ -288,14 +288,14 @@ fn assigned_value(value: Expr, ty: ColumnType, schema: &dyn Schema) -> Expr {
         return assignment_in_dialect(value, ty, schema.dialect());
     }
     // The storage converts a literal by itself, unless that depends on the session.
-    let is_literal = literal::constant_value(&value).is_some() || variable_of_placeholder(&value).is_some();
+    let is_literal = literal::exact_constant(&value).is_some() || variable_of_placeholder(&value).is_some();
     let needs_session = is_date_or_time(ty) || text::is_text(ty) && !schema.time_zone().is_utc();
     if is_literal && !needs_session { value } else { stored_as(value, declared_type(ty, None)) }
 }
 
 /// Returns the expression that a query selects for a value of INSERT.
 pub(super) fn inserted_value(value: Expr, ty: ColumnType, schema: &dyn Schema) -> Expr {
-    match schema.uses_binder() && literal::constant_value(&value).is_none() {
+    match schema.uses_binder() && literal::exact_constant(&value).is_none() {
         true => stored_as(value, declared_type(ty, None)),
         false => value,
     }

@@ -1,6 +1,6 @@
 //! UPDATE of the primary key: a row is deleted under the old key and inserted under the new one.
 
-use model::{Error, Result, Table, Value};
+use model::{ColumnType, Error, Result, Table, Value};
 use sql_cluster::RowChange;
 
 /// Converts an `Update`, which must carry the old value of every column, to a `Rekey`, if its key does change.
@@ -9,11 +9,20 @@ pub(super) fn rekey_if_key_changed(table: &Table, change: RowChange) -> Result<R
     let RowChange::Update { key, expected, mut set } = change else {
         return Err(Error::internal("only an UPDATE can change the key of a row"));
     };
-    if table.primary_key.iter().map(|at| &row[*at]).eq(&key) {
+    if has_key(table, &row, &key) {
         set.retain(|(column, _)| !table.primary_key.contains(column));
         return Ok(RowChange::Update { key, expected, set });
     }
     Ok(RowChange::Rekey { key, expected, row: row_to_reinsert(table, row)? })
+}
+
+/// Whether a row has this primary key. A NUMERIC with another scale is equal to it, but has to be written.
+pub(super) fn has_key(table: &Table, row: &[Value], key: &[Value]) -> bool {
+    let is_kept = |(at, old): (&usize, &Value)| match table.columns[*at].ty {
+        ColumnType::NUMERIC => row[*at].is_identical(old),
+        _ => row[*at] == *old,
+    };
+    table.primary_key.iter().zip(key).all(is_kept)
 }
 
 /// Returns a row without the values of its dropped columns, which are not written again.

@@ -35,7 +35,7 @@ pub(crate) struct ChangedKeys {
 
 fn encode_key<'v>(table: &Table, key: impl Iterator<Item = &'v Value>) -> (TableId, Vec<u8>) {
     let mut bytes = Vec::new();
-    key.for_each(|value| value.write_stored(&mut bytes));
+    key.for_each(|value| value.write_key(&mut bytes));
     (table.id, bytes)
 }
 

@@ -3,12 +3,13 @@
 //! A query would have to plan each value of these rows as a literal. It still runs if the evaluator lacks an
 //! expression or fails, and then reports the error.
 
-use crate::dml::{DmlExecution, SourceCasts, TargetTypes};
+use crate::dml::{DmlExecution, SourceCasts, TargetTypes, as_scanned};
 use crate::expand::views;
 use crate::locking::table_references;
-use light::value::to_expression_value;
-use light::{Budget, Projection};
-use model::{ExecutorChoice, Value};
+use light::value::{to_expression_value, wide_number};
+use light::{Abort, Budget, Outcome, Projection};
+use model::numeric::column::is_wide;
+use model::{Column, ExecutorChoice, Value};
 use sql_syntax::parameter::{ParameterType, Parameters};
 use sqlparser::ast::Query;
 use std::sync::{Arc, PoisonError};
@@ -25,14 +26,30 @@ impl RowFrame {
         Self { values: arguments.to_vec(), argument_count: arguments.len() }
     }
 
-    /// Returns the frame for these rows. Each has a row number before the table's columns.
-    pub fn with(&mut self, rows: &[&[Value]]) -> &[Value] {
+    /// Evaluates a projection over rows that have these columns. In its frame, each has a row number before them.
+    pub fn evaluate<'c>(
+        &mut self,
+        projection: &Projection,
+        columns: impl IntoIterator<Item = &'c Column, IntoIter: Clone>,
+        rows: &[&[Value]],
+        budget: &Budget,
+    ) -> Outcome<Option<Vec<Value>>> {
         self.values.truncate(self.argument_count);
+        let columns = columns.into_iter();
         for row in rows {
             self.values.push(Value::Null);
-            self.values.extend(row.iter().cloned().map(to_expression_value));
+            for (value, column) in row.iter().zip(columns.clone()) {
+                self.values.push(to_expression_value(match column.ty.has_wide_numbers() {
+                    true if is_wide(value) => return Err(wide_number()),
+                    true if !projection.has_own_scales => {
+                        value.clone().coerce(column.ty.with_numeric_as_decimal()).map_err(Abort::evaluation)?
+                    }
+                    false if projection.has_own_scales => as_scanned(value, column).into_owned(),
+                    _ => value.clone(),
+                }));
+            }
         }
-        &self.values
+        projection.evaluate(&self.values, budget)
     }
 }
 
@@ -90,18 +107,25 @@ impl DmlExecution<'_> {
     }
 
     fn assignments_of(&self, projection: Arc<Projection>, targets: &TargetTypes) -> Assignments {
-        let (casts, frame) =
-            (SourceCasts::new(&projection.types, targets), RowFrame::new(&[Value::TimestampTz(self.now_us)]));
+        let (casts, frame) = (
+            SourceCasts::of_query(&projection.types, targets, &*self.cluster.schema()),
+            RowFrame::new(&[Value::TimestampTz(self.now_us)]),
+        );
         Assignments { projection, casts, frame }
     }
 
     /// Evaluates assignments. `rows` has a row for each relation of their query.
-    pub(super) fn evaluate_assignments(&self, assignments: &mut Assignments, rows: &[&[Value]]) -> Assigned {
+    pub(super) fn evaluate_assignments<'c>(
+        &self,
+        assignments: &mut Assignments,
+        columns: impl IntoIterator<Item = &'c Column, IntoIter: Clone>,
+        rows: &[&[Value]],
+    ) -> Assigned {
         if self.stop.is_set() || Instant::now() >= self.deadline {
             return Assigned::NeedsQuery;
         }
         let Assignments { projection, casts, frame } = assignments;
-        match projection.evaluate(frame.with(rows), &Budget::default()) {
+        match frame.evaluate(projection, columns, rows, &Budget::default()) {
             Ok(Some(mut values)) => {
                 casts.apply(&mut values).map_or(Assigned::NeedsQuery, |()| Assigned::Values(values))
             }

@@ -268,7 +268,9 @@ pub(crate) fn change_between(table: &Table, row: RowVersions, arbiters: &[Arbite
     let (key, expected) = (primary_key_of(table, &old), values_of(&old));
     Ok(match row.new {
         None => RowChange::Delete { key, expected },
-        Some(new) if primary_key_of(table, &new) == key => RowChange::Update { key, expected, set: values_of(&new) },
+        Some(new) if super::moved::has_key(table, &new, &key) => {
+            RowChange::Update { key, expected, set: values_of(&new) }
+        }
         Some(new) => RowChange::Rekey { key, expected, row: row_to_reinsert(table, new)? },
     })
 }

@@ -196,7 +196,14 @@ pub(super) fn literal_table(
     // The engine reads an unsigned column as a bigint.
     let as_read = |ty| if ty == ColumnType::Unsigned { ColumnType::BigInt } else { ty };
     let columns = positions.iter().map(|at| &table.columns[*at]).map(|column| {
-        (column.name.clone(), if uses_binder { declared_sql_type(column) } else { as_read(column.ty).to_string() })
+        (
+            column.name.clone(),
+            if uses_binder {
+                declared_sql_type(column)
+            } else {
+                as_read(column.ty.with_numeric_as_decimal()).to_string()
+            },
+        )
     });
     arrays.into_query(&columns.collect::<Vec<_>>(), schema)
 }

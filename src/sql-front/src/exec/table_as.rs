@@ -17,6 +17,7 @@ use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange};
 use postgres::types::{Field, NO_MODIFIER, Type};
 use sql_cluster::Schema;
+use sql_cluster::rules::Rules;
 use sql_syntax::Name;
 use sql_syntax::parts::quoted_text;
 use sql_syntax::types::{column_type, is_plain_numeric};
@@ -63,7 +64,9 @@ impl Execution<'_> {
         let statement = Statement::Insert(insert.clone());
         let is_filled = *with_data && !self.cluster.schema().has_relation(&name.text);
         let is_measured = fields.iter().zip(stream.stored_types()).any(|(field, ty)| has_own_scales(field, ty));
-        let runs_first = is_filled && (is_measured || stream.stored_types().into_iter().flatten().any(is_wide));
+        let has_wide_numbers = Rules::of_definition(&*schema).has_wide_numbers();
+        let runs_first =
+            is_filled && !has_wide_numbers && (is_measured || stream.stored_types().into_iter().flatten().any(is_wide));
         let source = self.dml_execution(&statement);
         if runs_first {
             let request = source.request(self.bind_query(query).await?);
@@ -74,7 +77,7 @@ impl Execution<'_> {
             stream = Box::new(MeasuredRows::read(stream).await?);
         }
         let types = with_declared_scale(stream.stored_types(), query, schema.uses_binder()).into_iter().enumerate();
-        let types = types.map(|(at, ty)| ty.map(|ty| type_text(ty, fields.get(at))));
+        let types = types.map(|(at, ty)| ty.map(|ty| type_text(ty, fields.get(at), has_wide_numbers)));
         let found = stream.columns().iter().map(|column| column.name.as_str()).zip(types);
         let schema = self.cluster.schema();
         let definition = definition(&qualified_name(name, &*schema), columns, found.collect(), clauses)?;
@@ -158,12 +161,12 @@ fn is_wide(ty: ColumnType) -> bool {
 }
 
 /// Names the type of a new column. Only a description has the lengths of strings and the precisions of times.
-fn type_text(stored: ColumnType, described: Option<&Field>) -> String {
+fn type_text(stored: ColumnType, described: Option<&Field>, has_wide_numbers: bool) -> String {
     let is_declarable = |field: &&Field| match field.ty.element().unwrap_or(field.ty) {
         Type::VARCHAR | Type::VARBIT | Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ => true,
         Type::BPCHAR | Type::BIT => field.modifier != NO_MODIFIER,
         // A computed NUMERIC keeps the scale of its values, if they have one.
-        Type::NUMERIC => field.is_padded || has_own_scales(field, Some(stored)),
+        Type::NUMERIC => has_wide_numbers || field.is_padded || has_own_scales(field, Some(stored)),
         _ => false,
     };
     described.filter(is_declarable).map_or_else(|| stored.to_string(), |field| field.ty.format(field.modifier))

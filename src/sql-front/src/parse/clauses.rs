@@ -16,14 +16,14 @@ use sql_syntax::literal;
 use sql_syntax::locks::misplaced_lock_error;
 use sql_syntax::operators::replace_named_operator;
 use sql_syntax::parts::quoted;
-use sql_syntax::types::{column_type, limit_cast_precision};
+use sql_syntax::types::column_type;
 use sql_syntax::variadic::{list_steps_of_path, variadic_array};
 use sql_syntax::walk;
 use sql_syntax::{PUBLIC_SCHEMA, fold_case};
 use sqlparser::ast::{
-    AccessExpr, CastKind, CeilFloorKind, DataType, DateTimeField, Expr, Function, FunctionArgumentClause,
-    FunctionArguments, GroupByExpr, LimitClause, ObjectName, ObjectNamePart, OrderBy, OrderByKind, Query, Select,
-    SelectFlavor, SelectItem, SetExpr, SetQuantifier, TableAlias, TableFactor, With,
+    AccessExpr, CeilFloorKind, DataType, DateTimeField, Expr, Function, FunctionArgumentClause, FunctionArguments,
+    GroupByExpr, LimitClause, ObjectName, ObjectNamePart, OrderBy, OrderByKind, Query, Select, SelectFlavor,
+    SelectItem, SetExpr, SetQuantifier, TableAlias, TableFactor, With,
 };
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use std::collections::BTreeSet;
@@ -294,9 +294,6 @@ impl walk::RewritingVisitor for Clauses<'_> {
             reject_foreign_expression(expr)?;
         }
         replace_named_operator(expr);
-        if let Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, data_type, .. } = expr {
-            limit_cast_precision(data_type);
-        }
         match expr {
             // The parser reads `public.f(x)[1]` as a field of `public`.
             Expr::CompoundFieldAccess { root, access_chain } => {

@@ -11,7 +11,9 @@ use model::namespace::{PUBLIC_SCHEMA, SearchPath};
 use model::user_type::{TypeChange, UserType};
 use model::{ColumnType, Error, Result, Routine, enums, sqlstate};
 use sql_cluster::{Schema, own_search_path};
-use sql_syntax::types::{array_type, column_type, column_type_among, dimensions_and_element, spelling, user_type_name};
+use sql_syntax::types::{
+    array_type, column_type, column_type_among, dimensions_and_element, spelling, user_type_name, wide_numeric_type,
+};
 use sqlparser::ast::DataType;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,6 +103,13 @@ impl StatementParser<'_> {
     ///
     /// Errors: those of `column_type`.
     pub fn declared_type(&self, written: &DataType) -> Result<DeclaredType> {
+        match wide_numeric_type(written).filter(|_| self.rules.has_wide_numbers()) {
+            Some(ty) => Ok(DeclaredType { ty: ty?, spelling: None, domain: None }),
+            None => self.type_with_decimals(written),
+        }
+    }
+
+    fn type_with_decimals(&self, written: &DataType) -> Result<DeclaredType> {
         let resolved = self.resolve_type(written);
         // As in PostgreSQL, the declared number of dimensions means nothing.
         let (dimensions, element) = dimensions_and_element(&resolved);
@@ -118,7 +127,7 @@ impl StatementParser<'_> {
 
     /// The type of a routine's parameter or result. As in PostgreSQL, it takes bit strings of any length.
     pub fn type_of_parameter(&self, written: &DataType) -> Result<ColumnType> {
-        let DeclaredType { ty, domain, .. } = self.declared_type(written)?;
+        let DeclaredType { ty, domain, .. } = self.type_with_decimals(written)?;
         self.reject_if(domain.is_some(), "a domain in the signature of a routine").map(|()| ty.without_bit_length())
     }
 }

@@ -48,6 +48,11 @@ fn write_exact_value(ty: ColumnType, value: Value, out: &mut Vec<u8>) -> ExactMa
         return ExactMatch::NeedsEngine;
     }
     match Comparand::new(value, ty) {
+        // Callers tell keys apart by their bytes.
+        Ok(Comparand { value, .. }) if ty.has_wide_numbers() => {
+            value.write_key(out);
+            ExactMatch::Equal
+        }
         Ok(Comparand { value, side }) if side.is_eq() => {
             value.write_stored(out);
             ExactMatch::Equal
@@ -66,6 +71,7 @@ fn is_compared_exactly(ty: ColumnType, value: &Value) -> bool {
     match (ty, value) {
         (T::Char { .. } | T::Json | T::Jsonb | T::Interval | T::Array(_), _)
         | (T::Varbinary | T::Decimal { .. }, Value::Text(_)) => false,
+        (T::Numeric { .. }, value) => !matches!(value, Value::Double(_)),
         (T::SmallInt | T::Integer | T::BigInt | T::Unsigned, Value::Double(d)) => d.abs() <= DOUBLE_INTEGER_MAX as f64,
         (T::Decimal { .. }, Value::Double(_)) | (T::Real | T::Double, Value::Decimal(_)) => false,
         (T::Real | T::Double, Value::Integer(i)) => i.unsigned_abs() <= DOUBLE_INTEGER_MAX.unsigned_abs(),

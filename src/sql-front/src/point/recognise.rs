@@ -86,7 +86,7 @@ fn comparison_value(expr: &Expr, ty: ColumnType) -> Option<Option<ValueSource>> 
     if let Some(at) = param(expr) {
         return Some(Some(ValueSource::Param(at)));
     }
-    let value = literal::constant_value(expr)?.ok()?;
+    let value = literal::exact_constant(expr)?.ok()?;
     // MessagePack does not keep the type of a date or time literal, so use one only if converting it to the column's
     // type changes nothing.
     let is_temporal = matches!(value, Value::Date(_) | Value::Time(_) | Value::Timestamp(_) | Value::TimestampTz(_));
@@ -110,7 +110,7 @@ fn assigned_value(expr: Option<&Expr>, table: &Table, column: usize) -> Option<V
         None => column.default.clone().unwrap_or(Value::Null),
         Some(expr) => match param(expr) {
             Some(at) => return Some(ValueSource::Param(at)),
-            None => match literal::constant_value(expr)?.ok()? {
+            None => match literal::exact_constant(expr)?.ok()? {
                 // This conversion depends on the session's time zone, so it is left to the engine.
                 Value::TimestampTz(_) if column.ty != ColumnType::TimestampTz => return None,
                 value => text::assignment_cast(value, column.ty).ok()?,

@@ -148,7 +148,7 @@ impl Compiler<'_> {
             return Err(unsupported("it calls nextval elsewhere than as a value of INSERT, or currval or lastval"));
         }
         let (query, columns) = self.dml.engine.lower_query(self.schema, &query, &self.parameters)?;
-        let casts = SourceCasts::new(&query.output_types, targets);
+        let casts = SourceCasts::of_query(&query.output_types, targets, &**self.schema);
         // Do not push the changes down if values need casts: a storage does not know their source types.
         let changes = changes.filter(|_| casts.is_empty());
         Ok((light::planner::plan(light::planner::Query { changes, ..query }, &self.context)?, columns, casts))
@@ -247,7 +247,7 @@ impl Compiler<'_> {
             {
                 return Ok(Cell::Argument(argument));
             }
-            literal::constant_value(&expr).map(|value| value.map(Cell::Constant)).unwrap_or_else(|| {
+            literal::exact_constant(&expr).map(|value| value.map(Cell::Constant)).unwrap_or_else(|| {
                 computed.push(match target {
                     Some(ty) => dml::inserted_value(expr, *ty, &**self.schema),
                     None => expr,
@@ -284,7 +284,7 @@ impl Compiler<'_> {
                 Conflicts::Update(Box::new(Update {
                     arbiter: arbiter.clone(),
                     lookup,
-                    casts: SourceCasts::new(&values.types, &target_types(table, 0, &update.set)),
+                    casts: SourceCasts::of_query(&values.types, &target_types(table, 0, &update.set), &**self.schema),
                     set: update.set,
                     read: update.read,
                     values,

@@ -138,8 +138,12 @@ impl Insert {
         host: &dyn Host,
     ) -> Outcome<StatementResult> {
         let returned = self.returning.as_ref().map(|returning| match rows {
-            Some(rows) => returning.evaluate(rows.into_iter(), arguments),
-            None => returning.evaluate(changes.iter().map(|change| change.known_values(&self.table)), arguments),
+            Some(rows) => returning.evaluate(&self.table, rows.into_iter(), arguments),
+            None => returning.evaluate(
+                &self.table,
+                changes.iter().map(|change| change.known_values(&self.table)),
+                arguments,
+            ),
         });
         let returned = returned.transpose()?;
         let count = write_changes(&self.table, changes, host).map_err(|abort| match abort {
@@ -262,7 +266,7 @@ impl Update {
             match old {
                 None => changed.push((dml::insert_change(std::slice::from_ref(&self.arbiter), row.clone()), row)),
                 Some(old) => {
-                    let Some(mut new) = self.values.evaluate(frame.with(&[&old, &row]), &budget)? else {
+                    let Some(mut new) = frame.evaluate(&self.values, &table.columns, &[&old, &row], &budget)? else {
                         continue;
                     };
                     host.before_row_expressions()?;

@@ -178,7 +178,7 @@ impl Change {
         let changes = changes.collect::<Outcome<Vec<_>>>()?;
         let returned = self.returning.as_ref().map(|returning| {
             let rows = changes.iter().map(|change| self.columns.changed_row(&self.table, change));
-            returning.evaluate(rows.collect::<model::Result<Vec<_>>>()?.into_iter(), arguments)
+            returning.evaluate(&self.table, rows.collect::<model::Result<Vec<_>>>()?.into_iter(), arguments)
         });
         let returned = returned.transpose()?;
         let count =
@@ -189,13 +189,20 @@ impl Change {
 
 impl Returning {
     /// Computes the result for these complete rows of the table.
-    pub(super) fn evaluate(&self, rows: impl Iterator<Item = Vec<Value>>, arguments: &[Value]) -> Outcome<RowSet> {
+    pub(super) fn evaluate(
+        &self,
+        table: &Table,
+        rows: impl Iterator<Item = Vec<Value>>,
+        arguments: &[Value],
+    ) -> Outcome<RowSet> {
         let mut set = RowSet { columns: self.columns.clone(), rows: Vec::new(), count: 0 };
         let budget = Budget::default();
         let mut projection = self.computed.as_ref().map(|computed| (computed, RowFrame::new(arguments)));
         for row in rows {
             let computed = match &mut projection {
-                Some((computed, frame)) => computed.evaluate(frame.with(&[&row]), &budget)?.unwrap_or_default(),
+                Some((computed, frame)) => {
+                    frame.evaluate(computed, &table.columns, &[&row], &budget)?.unwrap_or_default()
+                }
                 None => Vec::new(),
             };
             let value = |(at, position): (usize, &Option<usize>)| position.map_or_else(|| &computed[at], |at| &row[at]);

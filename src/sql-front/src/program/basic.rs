@@ -12,7 +12,7 @@ use model::{Code, ColumnType, Error, Result, Value, text};
 use sql_syntax::call::{AS_NUMERIC, TRIM_PADDING};
 use sql_syntax::fold_case;
 use sql_syntax::literal;
-use sql_syntax::types::{column_type, time_rounding};
+use sql_syntax::types::{cast_type, column_type, time_rounding};
 use sqlparser::ast::{
     self, BinaryOperator, CastKind, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator,
 };
@@ -146,7 +146,7 @@ impl Compiler<'_> {
                 data_type,
                 format: None,
                 array: false,
-            } if time_rounding(data_type).is_none() => match column_type(data_type)? {
+            } if time_rounding(data_type).is_none() => match cast_type(data_type)? {
                 ColumnType::Interval | ColumnType::Array(_) | model::canonical_text_types!() => {
                     Err(self.unsupported(expr))
                 }
@@ -227,7 +227,7 @@ impl Compiler<'_> {
             Expr::Nested(inner) => return self.type_of(inner),
             Expr::Identifier(ident) => fold_case(ident).text,
             Expr::CompoundIdentifier(parts) => fold_case(parts.last()?).text,
-            Expr::Cast { data_type, .. } => return column_type(data_type).ok(),
+            Expr::Cast { data_type, .. } => return cast_type(data_type).ok(),
             Expr::Value(_) => return self.scope.variables.get(variable_of_placeholder(expr)?).copied(),
             _ => return None,
         };
@@ -353,7 +353,8 @@ impl Compiler<'_> {
     /// expressions.
     fn numeric(&self, expr: &Expr) -> Numeric {
         match (self.type_of(expr), literal::constant_value(expr), expr) {
-            (Some(ColumnType::Decimal { .. }), ..) | (_, Some(Ok(Value::Decimal(_))), _) => Numeric::Decimal,
+            (Some(ColumnType::Decimal { .. } | ColumnType::Numeric { .. }), ..)
+            | (_, Some(Ok(Value::Decimal(_))), _) => Numeric::Decimal,
             (Some(ColumnType::Real | ColumnType::Double), ..) | (_, Some(Ok(Value::Double(_))), _) => Numeric::Float,
             (.., Expr::Nested(inner) | Expr::UnaryOp { expr: inner, .. }) => self.numeric(inner),
             (.., Expr::BinaryOp { left, right, .. }) => self.numeric(left).max(self.numeric(right)),

@@ -86,9 +86,11 @@ impl BoundExpression {
         let mut bytes = Vec::new();
         scalar::encoding::write_expr(&tree, &mut bytes);
         let time_zone = tree.nodes().any(reads_time_zone).then_some(dialect.time_zone);
+        // Other rules round such inputs.
+        let is_portable = is_portable(&tree) && !inputs.iter().any(|ty| ty.has_wide_numbers());
         Ok(Self {
-            ty: result_type(&tree)?,
-            plan: BoundPlan { tree: bytes, time_zone, is_portable: is_portable(&tree) },
+            ty: result_type(&tree, inputs)?,
+            plan: BoundPlan { tree: bytes, time_zone, is_portable },
             is_deep: depth(&tree) > SHALLOW_DEPTH_MAX,
             inputs: inputs.to_vec(),
             // A literal such as '1/2/2024' has been refused above, since no definition records the session's order.
@@ -165,11 +167,12 @@ fn reads_time_zone(node: &Expr) -> bool {
 }
 
 /// The scale of a number, if a decimal with it holds all values without rounding.
-fn exact_scale(tree: &Expr) -> Option<u8> {
-    u8::try_from(tree.scale_max(PADDED_SCALE.into())?).ok().filter(|scale| *scale <= RESULT_SCALE_MAX)
+fn exact_scale(tree: &Expr, inputs: &[ColumnType]) -> Option<u8> {
+    let scale = tree.scale_max(Some(PADDED_SCALE.into())).filter(|_| !inputs.iter().any(|ty| ty.has_wide_numbers()))?;
+    u8::try_from(scale).ok().filter(|scale| *scale <= RESULT_SCALE_MAX)
 }
 
-fn result_type(tree: &Expr) -> Result<Option<ColumnType>> {
+fn result_type(tree: &Expr, inputs: &[ColumnType]) -> Result<Option<ColumnType>> {
     let element = tree.ty.element().unwrap_or(&tree.ty);
     let declared = match *element {
         Type::Base(Base::NUMERIC, Modifier::Decimal { precision: precision @ ..=38, scale })
@@ -178,7 +181,7 @@ fn result_type(tree: &Expr) -> Result<Option<ColumnType>> {
             ColumnType::Decimal { precision: precision as u8, scale: scale as u8 }
         }
         Type::Base(Base::NUMERIC, _) => {
-            ColumnType::Decimal { precision: 38, scale: exact_scale(tree).unwrap_or(INEXACT_SCALE) }
+            ColumnType::Decimal { precision: 38, scale: exact_scale(tree, inputs).unwrap_or(INEXACT_SCALE) }
         }
         _ if tree.as_constant() == Some(&Value::Null) && tree.ty == Type::TEXT => return Ok(None),
         _ => element.column_type().ok_or_else(|| unsupported(format!("no column has the type {}", tree.ty)))?,
@@ -199,7 +202,7 @@ fn to_tree_value(value: Value, ty: ColumnType) -> Result<Value> {
         (Value::Decimal(number), PLAIN_NUMERIC) if number.scale == PADDED_SCALE => {
             Ok(Value::Decimal(number.normalized()))
         }
-        (Value::Integer(number), ColumnType::Decimal { .. }) => {
+        (Value::Integer(number), ColumnType::Decimal { .. } | ColumnType::Numeric { .. }) => {
             Ok(Value::Decimal(model::Decimal::new(number.into(), 0)))
         }
         (value @ Value::Text(_), ColumnType::Uuid | ColumnType::Char { .. })
@@ -230,7 +233,7 @@ impl PlannedExpression for BoundExpression {
     }
 
     fn may_exceed_scale(&self) -> bool {
-        self.tree.ty.base() == Base::NUMERIC && exact_scale(&self.tree).is_none()
+        self.tree.ty.base() == Base::NUMERIC && exact_scale(&self.tree, &self.inputs).is_none()
     }
 }
 

@@ -287,7 +287,9 @@ pub(super) fn operand_of_cast(expr: &Expr, ty: ColumnType) -> Option<&Expr> {
 fn steps_of(expr: &Expr, target: Option<ColumnType>, scope: Scope<'_>) -> Result<(Vec<Step>, TypeClass)> {
     // A default is converted when it is assigned.
     let to = target.filter(|_| scope.context != ExprContext::Default);
-    if scope.form == AllowedSteps::Basic || literal::constant_value(expr).is_some() {
+    let constant =
+        if scope.form.rules().has_wide_numbers() { literal::exact_constant } else { literal::constant_value };
+    if scope.form == AllowedSteps::Basic || constant(expr).is_some() {
         return basic::compile(expr, to, scope);
     }
     let planned = sql::compile(expr, target, scope).and_then(|(mut steps, from)| {
@@ -324,9 +326,14 @@ pub(super) fn type_class_of(ty: ColumnType) -> TypeClass {
     use ColumnType as T;
     match ty {
         T::Boolean => TypeClass::Boolean,
-        T::SmallInt | T::Integer | T::BigInt | T::Unsigned | T::Real | T::Double | T::Decimal { .. } => {
-            TypeClass::Number
-        }
+        T::SmallInt
+        | T::Integer
+        | T::BigInt
+        | T::Unsigned
+        | T::Real
+        | T::Double
+        | T::Decimal { .. }
+        | T::Numeric { .. } => TypeClass::Number,
         T::Char { .. } | T::Varchar { .. } | T::Text | T::Json | T::Jsonb | model::canonical_text_types!() => {
             TypeClass::Text
         }

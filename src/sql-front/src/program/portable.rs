@@ -85,7 +85,7 @@ pub(super) fn is_portable(tree: &Expr) -> bool {
     // The earlier rules round a product whose scale leaves too few digits before the point.
     let is_rounded = |node: &Expr| {
         let is_product = matches!(node.operation, Operation::Call(entry) if entry.id == "*(numeric,numeric)");
-        is_product && node.scale_max(PADDED_SCALE.into()).is_none_or(|scale| scale > 16)
+        is_product && node.scale_max(Some(PADDED_SCALE.into())).is_none_or(|scale| scale > 16)
     };
     tree.nodes().all(|node| is_portable_node(node) && !is_rounded(node))
 }

@@ -68,7 +68,12 @@ pub(super) fn compile_by_rules(
         return Err(explained(unsupported("a function reads a name that is not one of its parameters")));
     }
     let (mut steps, mut types): (Vec<Step>, Vec<ColumnType>) = binder.inputs.into_iter().unzip();
-    if let (Expr::Identifier(_), [ty]) = (&bound, &types[..]) {
+    // The binder removes the padding, which a NUMERIC of any size would keep.
+    let loses_padding =
+        |ty: &ColumnType| ty.scalar() == PLAIN_NUMERIC && target.is_some_and(ColumnType::has_wide_numbers);
+    if let (Expr::Identifier(_), [ty]) = (&bound, &types[..])
+        && !loses_padding(ty)
+    {
         return Ok((steps, Some(*ty)));
     }
     if rules.uses_binder() {
@@ -95,7 +100,8 @@ pub(super) fn compile_by_rules(
     let varies = steps.iter().any(|step| matches!(step, Step::Now | Step::Random | Step::NewUuid));
     let zone = if is_stored && !varies { zone_to_record(&text, &types, rules) } else { None };
     let sql = SqlExpression::new(text, types, rules.recorded, zone.map(|it| it.to_string()));
-    let ty = planned.result_type();
+    let is_wide = scope.context == ExprContext::Conversion && rules.has_wide_numbers() && planned.may_exceed_scale();
+    let ty = if is_wide { Some(ColumnType::NUMERIC) } else { planned.result_type() };
     steps.push(Step::Sql(Box::new(if is_stored { sql } else { sql.with_evaluator(planned) })));
     Ok((steps, ty))
 }

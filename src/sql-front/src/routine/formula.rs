@@ -43,9 +43,22 @@ pub(crate) struct Inputs {
 
 impl Inputs {
     pub fn read<'i>(inputs: impl IntoIterator<Item = &'i Input>, variables: &[Datum], zone: TimeZone) -> Result<Self> {
+        Self::collect(inputs.into_iter().map(|input| read_input(input, variables, zone)))
+    }
+
+    /// Like `read`, for the binder, which takes a NUMERIC with all its digits.
+    pub fn read_exact<'i>(
+        inputs: impl IntoIterator<Item = &'i Input>,
+        variables: &[Datum],
+        zone: TimeZone,
+    ) -> Result<Self> {
+        Self::collect(inputs.into_iter().map(|input| read_exact_input(input, variables, zone)))
+    }
+
+    fn collect(inputs: impl Iterator<Item = Result<Scalar>>) -> Result<Self> {
         let mut read = Self::default();
         for input in inputs {
-            let Scalar { value, ty } = read_input(input, variables, zone)?;
+            let Scalar { value, ty } = input?;
             read.values.push(value);
             read.types.push(ty);
         }
@@ -95,6 +108,10 @@ pub(crate) fn stored_value<'v>(input: &Input, variables: &'v [Datum]) -> Result<
 }
 
 pub(crate) fn read_input(input: &Input, variables: &[Datum], zone: TimeZone) -> Result<Scalar> {
+    narrowed(read_exact_input(input, variables, zone)?)
+}
+
+pub(crate) fn read_exact_input(input: &Input, variables: &[Datum], zone: TimeZone) -> Result<Scalar> {
     let integer = |input: &Input| -> Result<Option<i64>> {
         Ok(if let Value::Integer(number) = read_input(input, variables, zone)?.value { Some(number) } else { None })
     };
@@ -103,7 +120,7 @@ pub(crate) fn read_input(input: &Input, variables: &[Datum], zone: TimeZone) -> 
     Ok(match input {
         Input::Variable(_) | Input::Field { .. } => {
             let (value, ty) = stored_value(input, variables)?;
-            narrowed(Scalar::new(value.clone(), ty))?
+            Scalar::new(value.clone(), ty)
         }
         Input::Element { array, subscript } => {
             let (array, ty) = stored_value(array, variables)?;

@@ -5,9 +5,9 @@
 //! | CHAR(n), also in an array   | without its padding         | with it                 |
 //! | a plain NUMERIC in an array | ten digits after the point  | no zeros at the end     |
 //! | a UUID in an array          | text                        | bytes                   |
-//! | dates and timestamps        | in the years 1 to 9999      | any, and the infinities |
+//! | dates and timestamps        | infinite, or in 1 to 9999   | of any year             |
 
-use super::formula::{read_input, stored_value};
+use super::formula::{read_exact_input, stored_value};
 use super::values::{as_column, settle};
 use crate::body::datum::{Datum, EXACT_NUMERIC, Scalar, unconstrained_type};
 use crate::expand::variables::Input;
@@ -27,7 +27,7 @@ pub(crate) fn input_type(input: &Input, variables: &[Datum]) -> Result<Type> {
     Ok(match input {
         Input::Variable(_) | Input::Field { .. } => operand_type(stored_value(input, variables)?.1),
         Input::Length { .. } => Type::INT4,
-        _ => operand_type(read_input(input, variables, TimeZone::UTC)?.ty),
+        _ => operand_type(read_exact_input(input, variables, TimeZone::UTC)?.ty),
     })
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn input_value<'v>(input: &Input, variables: &'v [Datum], zone: TimeZ
         let (value, ty) = stored_value(input, variables)?;
         return as_operand(Cow::Borrowed(value), ty);
     }
-    let Scalar { value, ty } = read_input(input, variables, zone)?;
+    let Scalar { value, ty } = read_exact_input(input, variables, zone)?;
     match input {
         Input::Element { .. } => element_operand(value, ty).map(Cow::Owned),
         _ => as_operand(Cow::Owned(value), ty),

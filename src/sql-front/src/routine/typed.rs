@@ -242,6 +242,7 @@ impl RewritingVisitor for Casts<'_> {
             ColumnType::Interval | model::canonical_text_types!() | ColumnType::Array(_) => true,
             ColumnType::BigInt | ColumnType::Unsigned => value.is_null() || place == Some(Usage::Arithmetic),
             ColumnType::Boolean | ColumnType::SmallInt | ColumnType::Integer | ColumnType::Double => value.is_null(),
+            ColumnType::Numeric { .. } => !matches!(value, Value::Decimal(_)),
             ColumnType::Decimal { .. } | ColumnType::Varbinary => value.is_null(),
             ColumnType::Date | ColumnType::Time | ColumnType::Timestamp | ColumnType::TimestampTz => value.is_null(),
         };

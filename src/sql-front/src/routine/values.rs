@@ -22,6 +22,7 @@ use zones::TimeZone;
 /// The largest scale of a NUMERIC without a precision. The product of two such values still has a type.
 const EXACT_SCALE_MAX: u8 = 18;
 
+/// Whether a NUMERIC without a precision is held as a decimal.
 fn is_exact(ty: &DeclaredType) -> bool {
     ty.ty == PLAIN_NUMERIC && ty.spelling == Some(TypeSpelling::Numeric)
 }
@@ -39,7 +40,11 @@ pub(crate) fn settle(value: Value, ty: &DeclaredType) -> Value {
 
 /// The inverse of `settle`: returns the value that a column of this type holds.
 pub(crate) fn as_column(value: Value, ty: ColumnType) -> Result<Value> {
-    if matches!(ty, ColumnType::Char { .. } | ColumnType::Decimal { .. }) { value.coerce(ty) } else { Ok(value) }
+    if matches!(ty, ColumnType::Char { .. } | ColumnType::Decimal { .. } | ColumnType::Numeric { .. }) {
+        value.coerce(ty)
+    } else {
+        Ok(value)
+    }
 }
 
 /// Whether an assignment leaves a value as it is. Only the most common cases are recognised.
@@ -65,7 +70,7 @@ pub(crate) fn needs_no_conversion(source: &Scalar, to: &DeclaredType) -> bool {
 pub(crate) fn exact_value(source: &Scalar, to: &DeclaredType) -> Option<Value> {
     match &source.value {
         _ if !is_exact(to) || to.domain.is_some() => None,
-        value if source.ty == EXACT_NUMERIC => Some(value.clone()),
+        value if matches!(source.ty, ColumnType::Numeric { .. }) => Some(value.clone()),
         Value::Text(text) => text.parse::<Numeric>().ok().map(Numeric::into_value),
         Value::Double(float) => {
             Some(float_digits(*float, source.ty).parse::<Numeric>().ok()?.trim_scale().into_value())
@@ -78,8 +83,12 @@ pub(crate) fn exact_value(source: &Scalar, to: &DeclaredType) -> Option<Value> {
 ///
 /// Errors: `ValueOutOfRange`.
 pub(crate) fn narrowed(source: Scalar) -> Result<Scalar> {
-    if source.ty != EXACT_NUMERIC {
+    if !source.ty.has_wide_numbers() {
         return Ok(source);
+    }
+    if source.ty.element().is_some() {
+        let ty = source.ty.with_numeric_as_decimal();
+        return Ok(Scalar { value: source.value.coerce(ty)?, ty });
     }
     let value = match source.value {
         Value::Text(text) => Value::Decimal(rounded(&text, &[EXACT_SCALE_MAX, PADDED_SCALE, 0])?.normalized()),
@@ -94,7 +103,8 @@ pub(crate) fn narrowed(source: Scalar) -> Result<Scalar> {
 /// Like `narrowed`, without rounding more than an assignment to this type does.
 fn narrowed_for(source: Scalar, to: &DeclaredType) -> Result<Scalar> {
     let text = match source.value {
-        _ if source.ty != EXACT_NUMERIC || is_exact(to) => return narrowed(source),
+        _ if to.ty.has_wide_numbers() || source.ty.element().is_some() => return Ok(source),
+        _ if !source.ty.has_wide_numbers() || is_exact(to) => return narrowed(source),
         Value::Text(text) => text,
         other => return Ok(Scalar::new(other, PLAIN_NUMERIC)),
     };
@@ -207,6 +217,25 @@ pub(crate) fn row_type_of_result(set: &RowSet) -> RowType {
     set.columns.iter().map(|column| Field { name: column.name.clone(), ty: declared(column.ty) }).collect()
 }
 
+/// Gives the numbers of a row of the binder's result the type that keeps their digits.
+pub(crate) fn with_exact_numbers(mut record: Record) -> Record {
+    let (Some(fields), Some(values)) = (&record.ty, &mut record.values) else { return record };
+    if fields.iter().any(|field| is_exact(&field.ty)) {
+        let exact = |(field, value): (&Field, &mut Value)| {
+            if !is_exact(&field.ty) || field.ty.domain.is_some() {
+                return field.clone();
+            }
+            // It may come straight from a column that pads its values.
+            if let Value::Decimal(number @ Decimal { scale: PADDED_SCALE, .. }) = value {
+                *number = number.normalized();
+            }
+            Field { name: field.name.clone(), ty: plain_type(EXACT_NUMERIC) }
+        };
+        record.ty = Some(fields.iter().zip(values).map(exact).collect());
+    }
+    record
+}
+
 /// Reads the next row of a result, which holds dates and times as strings.
 pub(crate) fn read_row(reader: &mut Reader<'_>, ty: &RowType) -> Result<Record> {
     if reader.array_len()? != ty.len() {
@@ -293,6 +322,7 @@ fn write_json(scalar: Scalar, zone: TimeZone, out: &mut String) -> Result<()> {
         Value::Null | Value::Boolean(_) | Value::Integer(_) | Value::Decimal(_) => true,
         // JSON has no numbers for NaN and infinity.
         Value::Double(number) => number.is_finite(),
+        Value::Text(ref number) if scalar.ty.has_wide_numbers() => number.ends_with(|it: char| it.is_ascii_digit()),
         _ => scalar.ty.is_json(),
     };
     let written = match &scalar.value {

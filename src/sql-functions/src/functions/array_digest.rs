@@ -13,7 +13,7 @@ const NAME: &str = "digest_of_array";
 
 static FUNCTION: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
     let coerce = |types: &[DataType]| if types.len() == 1 { Ok(types.to_vec()) } else { wrong_types_error(NAME) };
-    Function::new(NAME, coerce, |_| Ok(Field::new("", DataType::Binary, false)), run).udf()
+    Function::new(NAME, coerce, |_| Ok(Field::new("", DataType::Binary, false)), run).passing_times().udf()
 });
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {

@@ -33,9 +33,9 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     };
     let oids = |_: &ReturnFieldArgs<'_>| Ok(nullable(DataType::new_list(DataType::Int64, true)));
     vec![
-        Function::new(NUMBERED_ROWS, arrays, numbered, number_rows).udf(),
-        Function::new(EXPANDED_ARRAY, one_array, expanded, number_rows).udf(),
-        Function::new(ARRAY_OR_EMPTY, one_array, same, or_empty).udf(),
+        Function::new(NUMBERED_ROWS, arrays, numbered, number_rows).passing_times().udf(),
+        Function::new(EXPANDED_ARRAY, one_array, expanded, number_rows).passing_times().udf(),
+        Function::new(ARRAY_OR_EMPTY, one_array, same, or_empty).passing_times().udf(),
         Function::new(ANCESTORS_ARRAY, relation, oids, partition_ancestors).udf(),
     ]
 }

@@ -27,7 +27,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
         _ => wrong_types_error(NAME),
     };
     let same = |args: &ReturnFieldArgs<'_>| Ok(nullable(args.arg_fields[0].data_type().clone()));
-    vec![Function::new(NAME, coerce, same, run).udf()]
+    vec![Function::new(NAME, coerce, same, run).passing_times().udf()]
 }
 
 fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {

@@ -35,7 +35,7 @@ static CONVERT: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
         [value, _, _] if value.is_nested() => Ok(vec![value.clone(), DataType::Utf8, DataType::Int64]),
         _ => wrong_types_error(NAME),
     };
-    Function::new(NAME, coerce, returns, run).udf()
+    Function::new(NAME, coerce, returns, run).passing_times().udf()
 });
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {

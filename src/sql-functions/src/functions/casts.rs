@@ -39,7 +39,7 @@ pub fn is_lossless(from: &DataType, to: ColumnType) -> bool {
         (DataType::Decimal128(..), to) => matches!(to, T::Text | T::Boolean | T::Json),
         (DataType::Float16 | DataType::Float32 | DataType::Float64, T::Real) => *from != DataType::Float64,
         (DataType::Float16 | DataType::Float32 | DataType::Float64, to) => matches!(to, T::Double | T::Boolean),
-        (_, T::Unsigned) => false,
+        (_, T::Unsigned | T::Numeric { .. }) => false,
         (from, T::SmallInt | T::Integer | T::BigInt) => from.primitive_width() <= arrow_type(to).primitive_width(),
         (from, T::Decimal { precision, scale }) => whole_digits(precision, scale) >= digits_of(from),
         (

@@ -40,7 +40,7 @@ static CONVERT: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
         }
         _ => wrong_types_error(NAME),
     };
-    Function::new(NAME, coerce, returns, run).udf()
+    Function::new(NAME, coerce, returns, run).passing_times().udf()
 });
 
 static WRITTEN: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
@@ -52,7 +52,7 @@ static WRITTEN: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
         Some(field) => Ok(field.as_ref().clone()),
         None => wrong_types_error(AS_WRITTEN),
     };
-    Function::new(AS_WRITTEN, coerce, returns, |args, _| Ok(args[0].clone())).udf()
+    Function::new(AS_WRITTEN, coerce, returns, |args, _| Ok(args[0].clone())).passing_times().udf()
 });
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
@@ -224,7 +224,7 @@ pub fn to_text(array: &ArrayRef) -> DfResult<ArrayRef> {
         DataType::Decimal128(_, scale) => {
             texts::<Decimal128Type>(array, |unscaled| Decimal128Type::format_decimal(unscaled, u8::MAX, *scale))
         }
-        DataType::Date32 => texts::<Date32Type>(array, |day| shown(Value::Date(day.into()))),
+        DataType::Date32 => texts::<Date32Type>(array, |day| shown(Value::Date(model::temporal::widen_date(day)))),
         DataType::Time64(_) => texts::<Time64MicrosecondType>(array, |time| shown(Value::Time(time))),
         // Cast to microseconds first: DataFusion gives an array that mixes dates and timestamps another unit.
         DataType::Timestamp(unit, zone) if *unit != TimeUnit::Microsecond => {
@@ -287,6 +287,7 @@ fn from_text(texts: &StringViewArray, ty: ColumnType, mark: Option<ColumnType>) 
     let is_padded = matches!(mark, Some(T::Char { .. }));
     match ty {
         T::Interval => intervals::parse_intervals(texts),
+        T::Numeric { .. } => from_text(texts, ty.with_numeric_as_decimal(), mark),
         T::Array(element) => arrays::parse_array_texts(texts, element.into(), 1),
         T::Text
         | T::Json
@@ -352,7 +353,7 @@ fn column_of(values: &[Option<Value>], ty: ColumnType) -> DfResult<ArrayRef> {
             let bytes = values.iter().map(|value| if let Some(Value::Bytes(b)) = value { Some(&b[..]) } else { None });
             Arc::new(bytes.collect::<BinaryViewArray>())
         }
-        T::Date => cast(&cast(&integers, &DataType::Int32)?, &DataType::Date32)?,
+        T::Date => Arc::new(integers.unary_opt::<_, Date32Type>(model::temporal::narrow_date)),
         T::Time => Arc::new(integers.reinterpret_cast::<Time64MicrosecondType>()),
         T::Timestamp => Arc::new(integers.reinterpret_cast::<TimestampMicrosecondType>()),
         T::TimestampTz => Arc::new(integers.reinterpret_cast::<TimestampMicrosecondType>().with_timezone("+00:00")),

@@ -19,7 +19,11 @@ const DAY: i64 = 86_400 * SECOND;
 const DAYS_SINCE_MONDAY: i64 = 3;
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
-    vec![Function::new(NAME, coerce, returns, run).udf()]
+    vec![function()]
+}
+
+pub(super) fn function() -> Arc<ScalarUDF> {
+    Function::new(NAME, coerce, returns, run).udf()
 }
 
 fn coerce(types: &[DataType]) -> DfResult<Vec<DataType>> {

@@ -31,6 +31,7 @@ mod growing_strings;
 mod hashtext;
 mod identifiers;
 pub mod inet;
+pub mod infinite_times;
 pub mod interpreted;
 mod interval_average;
 pub mod intervals;
@@ -48,6 +49,7 @@ pub mod name_subscripts;
 mod null_counts;
 mod numeric;
 pub mod ordered_set;
+pub mod packed_numbers;
 pub mod periods;
 pub mod quantified;
 mod quoting;
@@ -111,6 +113,7 @@ pub struct Function {
     operator_symbol: Option<&'static str>,
     /// Returns a better expression for a call with these arguments, if there is one.
     simplify: fn(&[Expr]) -> Option<Expr>,
+    accepts_infinite_times: bool,
 }
 
 impl Function {
@@ -128,6 +131,7 @@ impl Function {
             signature: Signature::user_defined(Volatility::Immutable),
             operator_symbol: None,
             simplify: |_| None,
+            accepts_infinite_times: false,
         }
     }
 
@@ -144,6 +148,11 @@ impl Function {
         Self { simplify, ..self }
     }
 
+    /// Marks a function that does not compute with dates and timestamps: it compares, converts or returns them.
+    fn passing_times(self) -> Self {
+        Self { accepts_infinite_times: true, ..self }
+    }
+
     pub fn udf(self) -> Arc<ScalarUDF> {
         Arc::new(ScalarUDF::from(self))
     }
@@ -154,6 +163,9 @@ impl Function {
         // A call that was decoded from another instance's plan has not been type-checked.
         self.coerce_types(&args.args.iter().map(ColumnarValue::data_type).collect::<Vec<_>>())?;
         let arrays = args.args.iter().map(|arg| arg.to_array(rows)).collect::<DfResult<Vec<_>>>()?;
+        if !self.accepts_infinite_times {
+            infinite_times::check_arguments(&arrays)?;
+        }
         let result = (self.run)(&arrays, &args)?;
         if is_constant {
             return ScalarValue::try_from_array(&result, 0).map(ColumnarValue::Scalar);
@@ -255,6 +267,7 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         numeric::functions(),
         convert::functions(),
         exact_numeric::functions(),
+        packed_numbers::functions(),
         strings::functions(),
         concat::functions(),
         growing_strings::functions(),

@@ -10,8 +10,8 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     let any = |types: &[DataType]| if types.is_empty() { wrong_types_error("num_nulls") } else { Ok(types.to_vec()) };
     let integer = |_: &ReturnFieldArgs<'_>| Ok(nullable(DataType::Int32));
     vec![
-        Function::new("num_nulls", any, integer, |args, _| Ok(count(args, true))).udf(),
-        Function::new("num_nonnulls", any, integer, |args, _| Ok(count(args, false))).udf(),
+        Function::new("num_nulls", any, integer, |args, _| Ok(count(args, true))).passing_times().udf(),
+        Function::new("num_nonnulls", any, integer, |args, _| Ok(count(args, false))).passing_times().udf(),
     ]
 }
 

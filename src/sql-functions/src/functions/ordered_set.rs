@@ -17,7 +17,7 @@ pub const MODE_FUNCTION: &str = "most_frequent";
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![
-        Function::new(PERCENTILE_DISC_FUNCTION, list_and_fraction, element, at_fraction).udf(),
+        Function::new(PERCENTILE_DISC_FUNCTION, list_and_fraction, element, at_fraction).passing_times().udf(),
         Function::new(
             PERCENTILE_CONT_FUNCTION,
             numbers_and_fraction,
@@ -25,7 +25,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
             interpolated,
         )
         .udf(),
-        Function::new(MODE_FUNCTION, one_list, element, most_frequent).udf(),
+        Function::new(MODE_FUNCTION, one_list, element, most_frequent).passing_times().udf(),
     ]
 }
 

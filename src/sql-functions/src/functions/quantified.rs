@@ -40,7 +40,8 @@ const OPERATORS: [(&str, Operator); 10] = [
 ];
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
-    let function = Function::new(NAME, coerce, |_| Ok(nullable(DataType::Boolean)), run).simplified_by(as_in_list);
+    let function =
+        Function::new(NAME, coerce, |_| Ok(nullable(DataType::Boolean)), run).passing_times().simplified_by(as_in_list);
     // A constant array is copied for each row, so a long one is compared with a few rows at a time.
     vec![with_size_limit(&function.udf())]
 }

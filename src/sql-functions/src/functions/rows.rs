@@ -23,6 +23,7 @@ static ONLY_ROW: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
         |args: &ReturnFieldArgs<'_>| Ok(args.arg_fields[0].as_ref().clone().with_nullable(true)),
         check,
     )
+    .passing_times()
     .udf()
 });
 

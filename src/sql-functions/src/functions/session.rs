@@ -38,7 +38,10 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     let none = |types: &[DataType]| if types.is_empty() { Ok(Vec::new()) } else { wrong_types_error(CLOCK) };
     let instant = |_: &ReturnFieldArgs<'_>| Ok(nullable(arrow_type(ColumnType::TimestampTz)));
     vec![
-        Function::new(SESSION_VALUE, one, same, |args, _| Ok(args[0].clone())).with(Volatility::Stable).udf(),
+        Function::new(SESSION_VALUE, one, same, |args, _| Ok(args[0].clone()))
+            .passing_times()
+            .with(Volatility::Stable)
+            .udf(),
         Function::new(FIND_SETTING, lookup, text, find_setting).with(Volatility::Stable).udf(),
         Function::new(CLOCK, none, instant, clock).with(Volatility::Volatile).udf(),
     ]

@@ -31,13 +31,14 @@ pub const INDEX_KEY_FUNCTION: &str = "index_key";
 const SEPARATOR: char = ' ';
 
 static KEY: LazyLock<Arc<ScalarUDF>> =
-    LazyLock::new(|| Function::new(NAME, coerce, returns, |args, call| run(args, call, key_of)).udf());
+    LazyLock::new(|| Function::new(NAME, coerce, returns, |args, call| run(args, call, key_of)).passing_times().udf());
 
-static WITH_KEY: LazyLock<Arc<ScalarUDF>> =
-    LazyLock::new(|| Function::new("with_sort_key", coerce, returns, |args, call| run(args, call, add_key)).udf());
+static WITH_KEY: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
+    Function::new("with_sort_key", coerce, returns, |args, call| run(args, call, add_key)).passing_times().udf()
+});
 
 static WITHOUT_KEY: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
-    Function::new("without_sort_key", coerce, returns, |args, call| run(args, call, remove_key)).udf()
+    Function::new("without_sort_key", coerce, returns, |args, call| run(args, call, remove_key)).passing_times().udf()
 });
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
@@ -56,7 +57,14 @@ pub fn equal_values_may_differ(ty: ColumnType) -> bool {
         T::Jsonb | T::Interval => true,
         model::canonical_text_types!() => false,
         T::Boolean | T::SmallInt | T::Integer | T::BigInt | T::Unsigned | T::Real | T::Double => false,
-        T::Decimal { .. } | T::Char { .. } | T::Varchar { .. } | T::Text | T::Varbinary | T::Uuid | T::Json => false,
+        T::Decimal { .. }
+        | T::Numeric { .. }
+        | T::Char { .. }
+        | T::Varchar { .. }
+        | T::Text
+        | T::Varbinary
+        | T::Uuid
+        | T::Json => false,
         T::Date | T::Time | T::Timestamp | T::TimestampTz | T::Array(_) => false,
     }
 }
@@ -70,7 +78,14 @@ pub fn sort_key(value: Expr, ty: ColumnType) -> Expr {
         T::Interval if ty.element().is_none() => interval_length(value.unalias()),
         T::Interval | model::canonical_text_types!() => call(&KEY, value.unalias(), ty),
         T::Boolean | T::SmallInt | T::Integer | T::BigInt | T::Unsigned | T::Real | T::Double => value,
-        T::Decimal { .. } | T::Char { .. } | T::Varchar { .. } | T::Text | T::Varbinary | T::Uuid | T::Json => value,
+        T::Decimal { .. }
+        | T::Numeric { .. }
+        | T::Char { .. }
+        | T::Varchar { .. }
+        | T::Text
+        | T::Varbinary
+        | T::Uuid
+        | T::Json => value,
         T::Date | T::Time | T::Timestamp | T::TimestampTz | T::Array(_) => value,
     }
 }
@@ -150,7 +165,7 @@ fn remove_key(text: &str, _: ColumnType) -> Result<String> {
 }
 
 fn index_key_function() -> Arc<ScalarUDF> {
-    Function::new(INDEX_KEY_FUNCTION, coerce, |_| Ok(nullable(DataType::BinaryView)), index_keys).udf()
+    Function::new(INDEX_KEY_FUNCTION, coerce, |_| Ok(nullable(DataType::BinaryView)), index_keys).passing_times().udf()
 }
 
 fn index_keys(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
@@ -167,7 +182,7 @@ pub fn compare_arrays_function() -> Arc<ScalarUDF> {
         [a, b] => comparison_coercion(a, b).map_or_else(|| wrong_types_error(NAME), |ty| Ok(vec![ty; 2])),
         _ => wrong_types_error(NAME),
     };
-    Function::new("array_order", common, |_| Ok(nullable(DataType::Int32)), compare_arrays).udf()
+    Function::new("array_order", common, |_| Ok(nullable(DataType::Int32)), compare_arrays).passing_times().udf()
 }
 
 fn compare_arrays(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {

@@ -11,10 +11,12 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunct
 use std::sync::{Arc, LazyLock};
 
 static LIST: LazyLock<Arc<ScalarUDF>> =
-    LazyLock::new(|| Function::new("sorted_list", |types| entries(types, 2), list_type, list).udf());
+    LazyLock::new(|| Function::new("sorted_list", |types| entries(types, 2), list_type, list).passing_times().udf());
 
 static TEXT: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
-    Function::new("sorted_text", |types| entries(types, 3), |_| Ok(nullable(DataType::Utf8View)), text).udf()
+    Function::new("sorted_text", |types| entries(types, 3), |_| Ok(nullable(DataType::Utf8View)), text)
+        .passing_times()
+        .udf()
 });
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {

@@ -25,7 +25,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
         Some(field) => Ok(nullable(field.data_type().clone())),
         None => wrong_types_error(NAME),
     };
-    vec![Function::new(NAME, coerce, returns, run).udf()]
+    vec![Function::new(NAME, coerce, returns, run).passing_times().udf()]
 }
 
 fn run(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {

@@ -32,7 +32,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     let labels = |_: &ReturnFieldArgs<'_>| Ok(nullable(arrow_type(ColumnType::Text.array())));
     vec![
         Function::new(CAST_TO_MARKED, any::<2>, named, |_, _| wrong_types_error("CAST")).udf(),
-        Function::new(DOMAIN_VALUE, any::<2>, same, check_domain).udf(),
+        Function::new(DOMAIN_VALUE, any::<2>, same, check_domain).passing_times().udf(),
         Function::new("enum_first", any::<1>, text, |_, _| wrong_types_error("enum_first")).udf(),
         Function::new("enum_last", any::<1>, text, |_, _| wrong_types_error("enum_last")).udf(),
         Function::new(

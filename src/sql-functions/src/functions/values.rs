@@ -1,8 +1,10 @@
 //! Converts between DataFusion's scalars and the values that expressions see outside it. An interval is its text.
 
 use crate::functions::intervals::{self, IntervalUnitName, interval_text};
+use crate::functions::packed_numbers::pack;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
+use model::temporal::{narrow_date, widen_date};
 use model::{Decimal, Value};
 
 pub fn value_of(scalar: ScalarValue) -> Option<Value> {
@@ -25,7 +27,7 @@ pub fn value_of(scalar: ScalarValue) -> Option<Value> {
                 (0..items.len()).map(|at| value_of(S::try_from_array(&items, at).ok()?)).collect::<Option<_>>()?,
             )
         }
-        S::Date32(value) => Value::Date(value?.into()),
+        S::Date32(value) => Value::Date(widen_date(value?)),
         S::Time64Microsecond(value) => Value::Time(value?),
         S::TimestampMicrosecond(value, None) => Value::Timestamp(value?),
         S::TimestampMicrosecond(value, Some(_)) => Value::TimestampTz(value?),
@@ -54,6 +56,11 @@ pub fn scalar_of(value: &Value, ty: &DataType) -> Option<ScalarValue> {
         (Value::Integer(value), T::Float64) => S::Float64(Some(*value as f64)),
         (Value::Integer(value), T::Decimal128(precision, scale)) => decimal((*value).into(), *precision, *scale)?,
         (Value::Decimal(value), T::Decimal128(precision, scale)) => decimal(*value, *precision, *scale)?,
+        (Value::Decimal(_), T::BinaryView) => {
+            let mut packed = Vec::new();
+            pack(value, &mut packed);
+            S::BinaryView(Some(packed))
+        }
         (Value::Double(value), T::Float32) => S::Float32(Some(*value as f32)),
         (Value::Double(value), T::Float64) => S::Float64(Some(*value)),
         (Value::Text(value), T::Utf8) => S::Utf8(Some(value.clone())),
@@ -69,7 +76,7 @@ pub fn scalar_of(value: &Value, ty: &DataType) -> Option<ScalarValue> {
             let items = items.iter().map(|value| scalar_of(value, item.data_type())).collect::<Option<Vec<_>>>()?;
             S::List(S::new_list_nullable(&items, item.data_type()))
         }
-        (Value::Date(value), T::Date32) => S::Date32(Some((*value).try_into().ok()?)),
+        (Value::Date(value), T::Date32) => S::Date32(Some(narrow_date(*value)?)),
         (Value::Time(value), T::Time64(_)) => S::Time64Microsecond(Some(*value)),
         (Value::Timestamp(value) | Value::TimestampTz(value), T::Timestamp(_, zone)) => {
             S::TimestampMicrosecond(Some(*value), zone.clone())

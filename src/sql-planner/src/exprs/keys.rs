@@ -23,7 +23,11 @@ pub enum Purpose {
 /// Whether equal values have equal bytes in the general form.
 pub fn has_bytewise_equality(ty: &Type) -> bool {
     match ty {
-        Type::Base(Base::BPCHAR | Base::NUMERIC, modifier) => *modifier != Modifier::None,
+        Type::Base(Base::BPCHAR, modifier) => *modifier != Modifier::None,
+        // A stored NUMERIC must not be compared as bytes, which the engine would take for those of a string.
+        Type::Base(Base::NUMERIC, modifier) => {
+            matches!(*modifier, Modifier::Decimal { precision: precision @ ..=38, scale } if (0..=precision as i16).contains(&scale))
+        }
         Type::Base(base, _) => !matches!(*base, Base::FLOAT4 | Base::FLOAT8 | Base::INTERVAL | Base::JSONB),
         Type::Enum(_) => true,
         Type::Array(element) => has_bytewise_equality(element),

@@ -39,7 +39,7 @@ pub struct Lowered {
 #[derive(Clone)]
 pub enum Origin {
     Constant(Value),
-    /// The values of a table's column, which has neither a negative zero nor an infinite date.
+    /// The values of a table's column, which has no negative zero.
     Stored,
     /// A kernel. One around it takes over its tree and its inputs, so that the values between them stay values.
     Kernel(Arc<(Expr, Vec<Lowered>)>),

@@ -8,6 +8,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{self as df, Case, Operator, binary_expr, cast, lit};
+use datafusion::scalar::ScalarValue;
 use model::Value;
 use scalar::{Base, Entry, Operation, Type};
 use sql_engine::planning::guard_with_case;
@@ -185,12 +186,12 @@ impl Planner<'_> {
                 [_, Some(Value::Integer(start @ 1..)), Some(Value::Integer(count @ 0..))],
             ) if *ty == Type::TEXT => Some(self.function("substr", vec![text.expr.clone(), lit(*start), lit(*count)])?),
             ("extract", _, [_, date], [Some(Value::Text(field)), _])
-                if date.is_stored()
-                    && date.form == DataType::Date32
-                    && matches!(field.as_str(), "year" | "month" | "day") =>
+                if date.is_stored() && date.form == DataType::Date32 && matches!(field.as_str(), "month" | "day") =>
             {
-                let (part, form) =
-                    (self.function("date_part", vec![lit(field), date.expr.clone()])?, DataType::Decimal128(10, 0));
+                // These parts of an infinite date are NULL. Its year is infinite, which no decimal holds.
+                let [first, last] = [i32::MIN + 1, i32::MAX - 1].map(|days| lit(ScalarValue::Date32(Some(days))));
+                let finite = guard_with_case(date.expr.clone().between(first, last), date.expr.clone(), None);
+                let (part, form) = (self.function("date_part", vec![lit(field), finite])?, DataType::Decimal128(10, 0));
                 return Ok(Some(Lowered::new(cast(part, form.clone()), Type::NUMERIC, form)));
             }
             _ => None,

@@ -161,7 +161,7 @@ impl<'q> Lowering<'q> {
             return Err(unsupported("it has a subquery in RETURNING or ON CONFLICT"));
         }
         let values = values.into_iter().map(|value| self.checked(value)).collect::<Result<_>>()?;
-        Ok(Projection { condition: self.checked(condition)?, values, types })
+        Ok(Projection { condition: self.checked(condition)?, values, types, has_own_scales: true })
     }
 
     fn name_input_row(&mut self, input: &Relation) -> Result<()> {
@@ -170,12 +170,6 @@ impl<'q> Lowering<'q> {
             Relation::Source(Source::Derived(_), ids) => {
                 let slots = self.new_slots(ids.len());
                 self.name_slots(ids, &slots);
-                // The input row is a stored one.
-                for id in ids {
-                    let ty = &self.query.columns[id.0].ty;
-                    let is_padded = *ty.element().unwrap_or(ty) == Type::NUMERIC;
-                    self.columns.entry(*id).and_modify(|column| column.is_padded = is_padded);
-                }
                 Ok(())
             }
             Relation::Join { left, right, condition: None, .. } => {

@@ -10,8 +10,9 @@ use light::building;
 use light::planner::unsupported;
 use light::relation::{JoinKind as LightJoin, RecursiveUnion, RowRange, SortKey as LightSortKey};
 use light::{Expr as LightExpr, Relation as LightRelation, Slot};
+use model::types::TypeSpelling;
 use model::{ColumnType, Result};
-use scalar::{Base, ColumnId, Expr, Operation, Type};
+use scalar::{Base, ColumnId, Expr, Operation};
 
 /// A lowered relation.
 pub(super) struct Rows {
@@ -204,7 +205,7 @@ impl Lowering<'_> {
             let position = table.columns.iter().position(|it| it.name == field.name).ok_or_else(mismatch)?;
             let slot = self.new_slot();
             let mut value = Lowered::new(LightExpr::Slot(slot), field.ty.clone());
-            value.is_padded = *field.ty.element().unwrap_or(&field.ty) == Type::NUMERIC;
+            value.is_padded = table.columns[position].spelling == Some(TypeSpelling::Numeric);
             if let ColumnType::Decimal { precision, scale } = table.columns[position].ty {
                 value.digits = Some(Digits { whole: precision - scale, scale });
             }

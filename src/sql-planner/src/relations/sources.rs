@@ -13,6 +13,7 @@ use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, Values};
 use model::budget::check_room;
 use scalar::{ColumnId, Expr, Operation, Type};
 use sql_engine::planning::{MATERIALIZED_PREFIX, depends_on_row_order, is_self_contained};
+use sql_functions::functions::arrays::dimensions_and_element_type;
 use sql_functions::limits::budget_error;
 use std::sync::Arc;
 
@@ -39,7 +40,7 @@ fn work_table_name(position: usize) -> String {
     format!("work:{position}")
 }
 
-/// A NUMERIC without a precision is stored with ten places, of which clients do not see the zeros at the end.
+/// Before format 23, a NUMERIC without a precision is stored with ten places, of which clients do not see the zeros at the end.
 pub fn without_padding(stored: Expr) -> DfResult<Option<Expr>> {
     let trimmed = |number| call("trim_scale(numeric)", [number], Type::NUMERIC);
     Ok(match stored.ty.clone() {
@@ -101,8 +102,10 @@ impl Planner<'_> {
         for (id, column) in ids.iter().zip(&table.columns).filter(|(id, _)| self.query.columns[id.0].is_used) {
             let (qualifier, field) = plan.schema().qualified_field_with_unqualified_name(&column.name)?;
             let (ty, form) = (self.type_of(*id), field.data_type().clone());
-            trimmed
-                .extend(without_padding(Expr::column(*id, ty.clone()))?.map(|value| Computed { column: *id, value }));
+            if dimensions_and_element_type(&form).1.is_decimal() {
+                let value = without_padding(Expr::column(*id, ty.clone()))?;
+                trimmed.extend(value.map(|value| Computed { column: *id, value }));
+            }
             self.columns.insert(*id, Lowered { expr: (qualifier, field).into(), ty, form, origin: Origin::Stored });
         }
         Ok(self.compute(plan, &trimmed)?.into())

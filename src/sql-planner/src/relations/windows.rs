@@ -20,6 +20,7 @@ use scalar::errors::data_error;
 use scalar::table::Kind;
 use scalar::{Base, Expr, Type};
 use sql_functions::errors::to_datafusion_error;
+use sql_functions::functions::infinite_times::only_finite;
 use sql_functions::functions::window_lists::window_variant_name;
 use sqlparser::ast::WindowFrameUnits as Units;
 use std::sync::Arc;
@@ -170,7 +171,9 @@ impl Planner<'_> {
             (Units::Range, [sort]) if !offsets.is_empty() => {
                 let key = self.lower(&window.order[0].value, input)?;
                 let form = self.range_form(&key, &offsets)?;
-                sort.expr = Lowered { expr: sort.expr.clone(), ..key }.cast_to(&form)?;
+                let widened = Lowered { expr: sort.expr.clone(), ..key }.cast_to(&form)?;
+                // DataFusion would give the rows after an infinite key wrong frames.
+                sort.expr = if form.is_temporal() { only_finite(widened) } else { widened };
                 (WindowFrameUnits::Range, if form.is_temporal() { offsets[0].form.clone() } else { form })
             }
             // Without offsets RANGE is the same as GROUPS, which DataFusion allows for keys of any type.

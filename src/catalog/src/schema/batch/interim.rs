@@ -45,6 +45,8 @@ pub(crate) fn work_for_altered_table(before: &Table, after: &Table, is_truncated
     table.checks.extend(after.checks.iter().filter(|check| !before.checks.contains(check)).cloned());
     let is_indexed = |position: &&usize| after.indexes.iter().any(|index| index.columns.contains(position));
     table.checks.extend(after.rewrites.derived.keys().filter(is_indexed).filter_map(|at| not_nan(after, *at)));
+    let new_keys = after.numeric_key_columns().filter(|at| before.numeric_key_columns().all(|old| old != *at));
+    table.checks.extend(new_keys.map(|at| Check::numeric_key(after.columns[at].label(), at)));
     let mut work = PendingTableWork::new(table);
     if !after.rewrites.derived.is_empty() {
         work.rows = ExistingRowsAction::Backfill;

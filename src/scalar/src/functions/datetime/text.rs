@@ -1,12 +1,9 @@
-//! Reads and prints dates and times, including those that no column can hold: the infinities, 24:00, and the years
-//! outside 1 to 9999.
+//! Reads and prints dates and times, including those that no column can hold: 24:00, and the years outside 1 to 9999.
 //!
 //! `postgres::values` knows all the forms but refuses those years. So `0044-03-15 BC` is read as `0757-03-15`, which
 //! has the same calendar, and then moved back by 800 years.
 
-use super::values::{
-    CYCLE_DAYS, CYCLE_YEARS, Date, INFINITY, NEGATIVE_INFINITY, check_timestamp, is_infinite, join_day, local_time,
-};
+use super::values::{CYCLE_DAYS, CYCLE_YEARS, Date, check_timestamp, is_infinite, join_day, local_time};
 use crate::Base;
 use crate::call::IntoValue;
 use crate::errors::data_error;
@@ -33,11 +30,9 @@ pub fn read(text: &str, ty: Base, style: &Style) -> Result<Value> {
         result => return result,
     }
     let lower = text.trim().to_ascii_lowercase();
-    let value = match lower.as_str() {
+    let value = match ty {
         // A later time has a field out of range, which is another error.
-        _ if ty == Base::TIME && !lower.contains("bc") => Some(Value::Time(MICROS_PER_DAY)),
-        "infinity" => Some(infinity(INFINITY, ty)),
-        "-infinity" => Some(infinity(NEGATIVE_INFINITY, ty)),
+        Base::TIME if !lower.contains("bc") => Some(Value::Time(MICROS_PER_DAY)),
         _ => with_storable_year(&lower).and_then(|moved| add_cycles(read_storable(&moved.text).ok()?, moved.cycles)),
     };
     value.ok_or_else(|| out_of_range(text, ty))
@@ -54,14 +49,6 @@ pub fn read_interval(text: &str) -> Result<Value> {
 #[cold]
 fn out_of_range(text: &str, ty: Base) -> Error {
     data_error(sqlstate::DATETIME_FIELD_OVERFLOW, format!("value {} is out of range for type {ty}", quoted(text)))
-}
-
-fn infinity(number: i64, ty: Base) -> Value {
-    match ty {
-        Base::DATE => Value::Date(number),
-        Base::TIMESTAMP => Value::Timestamp(number),
-        _ => Value::TimestampTz(number),
-    }
 }
 
 /// The text of a date in another cycle of the calendar.
@@ -111,10 +98,7 @@ fn add_cycles(value: Value, cycles: i64) -> Option<Value> {
 /// Prints a date, a time or a timestamp of either type.
 pub fn write(value: &Value, zone: TimeZone) -> String {
     match *value {
-        Value::Date(number) | Value::Timestamp(number) | Value::TimestampTz(number) if is_infinite(number) => {
-            String::from(if number < 0 { "-infinity" } else { "infinity" })
-        }
-        Value::TimestampTz(instant) if !zone.is_utc() => {
+        Value::TimestampTz(instant) if !zone.is_utc() && !is_infinite(instant) => {
             let local = local_time(instant, zone);
             let offset = TimeZone::format_offset(((local - instant) / MICROS_PER_SECOND) as i32);
             let mut text = format_timestamp(local, false);

@@ -5,6 +5,7 @@
 
 use crate::call::{FromValue, IntoValue};
 use crate::errors::data_error;
+pub use model::temporal::{INFINITY, NEGATIVE_INFINITY, is_infinite};
 use model::temporal::{MICROS_PER_DAY, MICROS_PER_SECOND, days_from_civil};
 use model::{Error, Result, Value, sqlstate};
 use std::ops::Range;
@@ -17,9 +18,6 @@ pub const EPOCH_JULIAN_DAY: i64 = 2_440_588;
 /// The period after which the calendar repeats, with its weekdays.
 pub const CYCLE_YEARS: i64 = 400;
 pub const CYCLE_DAYS: i64 = 146_097;
-
-pub const INFINITY: i64 = i64::MAX;
-pub const NEGATIVE_INFINITY: i64 = i64::MIN;
 
 /// From 4714-11-24 BC to the end of the year 5874897.
 pub const DATES: Range<i64> = -EPOCH_JULIAN_DAY..2_145_042_906;
@@ -55,10 +53,6 @@ value_types! {
     Timestamp;
     /// An instant, in microseconds since 1970 in UTC.
     TimestampTz;
-}
-
-pub fn is_infinite(number: i64) -> bool {
-    matches!(number, INFINITY | NEGATIVE_INFINITY)
 }
 
 #[cold]
@@ -130,7 +124,7 @@ impl Date {
 
 impl Timestamp {
     pub fn date(self) -> Date {
-        Date(if is_infinite(self.0) { self.0 } else { split_day(self.0).0 })
+        Date(model::temporal::day_of(self.0))
     }
 
     /// None for an infinity.

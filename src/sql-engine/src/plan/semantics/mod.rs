@@ -15,6 +15,7 @@ pub mod float_values;
 pub mod json_values;
 pub mod marked_types;
 pub mod materialize;
+pub mod numeric_columns;
 pub mod range_frames;
 pub mod recursive_types;
 pub mod security_barriers;

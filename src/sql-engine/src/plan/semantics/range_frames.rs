@@ -2,6 +2,7 @@
 //!
 //! DataFusion converts the offset to the type of the key. It rounds the offset, treats one that is too large as
 //! UNBOUNDED, and ignores it for a string key. So the key is cast to a type that holds both the offset and their sum.
+//! An infinite timestamp is refused, because DataFusion would give the rows after it wrong frames.
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -14,6 +15,7 @@ use generics::{Plan, Tree};
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, Decimal, Error};
 use sql_functions::errors::to_datafusion_error;
+use sql_functions::functions::infinite_times::only_finite;
 
 /// Widens the sort keys of a window node if a frame needs it. All its windows are changed, since they share one order.
 ///
@@ -32,7 +34,8 @@ pub fn widen_sort_key_types(node: LogicalPlan) -> DfResult<Transformed<LogicalPl
                     Some((_, ty)) => ty.clone(),
                     None => key.get_type(window.input.schema())?,
                 };
-                keys.extend(wider_type(&ty, offset)?.filter(|wider| *wider != ty).map(|wider| (key.clone(), wider)));
+                let changes = |wider: &DataType| *wider != ty || matches!(ty, DataType::Timestamp(..));
+                keys.extend(wider_type(&ty, offset)?.filter(changes).map(|wider| (key.clone(), wider)));
             }
             Ok(TreeNodeRecursion::Continue)
         })
@@ -47,7 +50,8 @@ pub fn widen_sort_key_types(node: LogicalPlan) -> DfResult<Transformed<LogicalPl
             let Expr::WindowFunction(mut call) = part else { return Ok(Transformed::no(part)) };
             for sort in &mut call.params.order_by {
                 if let Some((key, ty)) = keys.iter().rfind(|(key, _)| *key == sort.expr) {
-                    sort.expr = cast(key.clone(), ty.clone());
+                    let widened = cast(key.clone(), ty.clone());
+                    sort.expr = if ty.is_temporal() { only_finite(widened) } else { widened };
                 }
             }
             Ok(Transformed::yes(Expr::WindowFunction(call)))
@@ -91,6 +95,7 @@ fn wider_type(key: &DataType, offset: &str) -> DfResult<Option<DataType>> {
             );
         }
         DataType::Date32 => Some(DataType::Timestamp(TimeUnit::Microsecond, None)),
+        DataType::Timestamp(_, zone) => Some(DataType::Timestamp(TimeUnit::Microsecond, zone.clone())),
         _ if key.is_numeric() || key.is_temporal() || key.is_null() => None,
         _ => {
             return refuse(

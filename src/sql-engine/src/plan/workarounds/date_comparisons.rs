@@ -12,7 +12,7 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, binary_expr, lit};
 use datafusion::scalar::ScalarValue;
 use generics::{Plan, Tree};
-use model::temporal::MICROS_PER_DAY;
+use model::temporal::{self, MICROS_PER_DAY};
 
 /// Rewrites comparisons of a date column with a timestamp constant as comparisons of dates, in an optimised plan.
 pub fn compare_as_dates(plan: LogicalPlan) -> DfResult<LogicalPlan> {
@@ -50,7 +50,7 @@ fn to_date_comparison(expr: Expr, is_date: &impl Fn(&Expr) -> bool) -> Transform
         },
     };
     let Some((day, op, timestamp)) = sides else { return Transformed::no(expr) };
-    let is_midnight = timestamp.rem_euclid(MICROS_PER_DAY) == 0;
+    let is_midnight = timestamp.rem_euclid(MICROS_PER_DAY) == 0 || temporal::is_infinite(timestamp);
     // A date is earlier than a timestamp after midnight if it is that timestamp's date or an earlier one.
     let op = match op {
         Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq | Operator::Eq | Operator::NotEq
@@ -62,9 +62,9 @@ fn to_date_comparison(expr: Expr, is_date: &impl Fn(&Expr) -> bool) -> Transform
         Operator::Gt | Operator::GtEq => Operator::Gt,
         _ => return Transformed::no(expr),
     };
-    match i32::try_from(timestamp.div_euclid(MICROS_PER_DAY)) {
-        Ok(days) => Transformed::yes(binary_expr(day.clone(), op, lit(ScalarValue::Date32(Some(days))))),
-        Err(_) => Transformed::no(expr),
+    match temporal::narrow_date(temporal::day_of(timestamp)) {
+        Some(days) => Transformed::yes(binary_expr(day.clone(), op, lit(ScalarValue::Date32(Some(days))))),
+        None => Transformed::no(expr),
     }
 }
 

@@ -4,7 +4,7 @@
 
 use datafusion::arrow::array::{Array, ArrayAccessor, ArrayIter, AsArray};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int64Type, TimeUnit};
+use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int32Type, Int64Type, TimeUnit};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::error::Result as DfResult;
 use datafusion::physical_expr::PhysicalExprRef;
@@ -96,6 +96,10 @@ fn hash_column(column: &dyn Array, is_uuid: bool, hashers: &mut [KeyHasher]) -> 
             hash_values(cast(column, &DataType::BinaryView)?.as_binary_view(), hashers, KeyHasher::bytes);
         }
         // Dates and times are hashed as the integers that represent them.
+        ColumnType::Date => {
+            let push = |hasher: &mut KeyHasher, days| hasher.integer(model::temporal::widen_date(days));
+            hash_values(cast(column, &DataType::Int32)?.as_primitive::<Int32Type>(), hashers, push);
+        }
         _ => hash_values(cast(column, &DataType::Int64)?.as_primitive::<Int64Type>(), hashers, KeyHasher::integer),
     }
     Ok(())

@@ -113,7 +113,7 @@ pub(super) fn sample_value(ty: ColumnType) -> Value {
         ColumnType::Boolean => Value::Boolean(true),
         ColumnType::SmallInt | ColumnType::Integer | ColumnType::BigInt | ColumnType::Unsigned => Value::Integer(1),
         ColumnType::Real | ColumnType::Double => Value::Double(1.0),
-        ColumnType::Decimal { .. } => Value::Decimal(Decimal::from(1)),
+        ColumnType::Decimal { .. } | ColumnType::Numeric { .. } => Value::Decimal(Decimal::from(1)),
         ColumnType::Char { .. } | ColumnType::Varchar { .. } | ColumnType::Text => Value::Text("1".into()),
         ColumnType::Json | ColumnType::Jsonb => Value::Text("{}".into()),
         ColumnType::Varbinary => Value::Bytes(vec![1]),

@@ -39,7 +39,7 @@ pub(super) struct FollowedUpdates(BTreeMap<(TableId, String), BTreeSet<u128>>);
 /// A statement may change millions of keys, so sets of them hold hashes.
 fn hash_of<'v>(values: impl IntoIterator<Item = &'v Value>) -> u128 {
     let mut stored = Vec::new();
-    values.into_iter().for_each(|value| value.write_stored(&mut stored));
+    values.into_iter().for_each(|value| value.write_key(&mut stored));
     xxhash_rust::xxh3::xxh3_128(&stored)
 }
 

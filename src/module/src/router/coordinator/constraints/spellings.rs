@@ -69,7 +69,7 @@ impl Relation<'_> {
     /// Returns the values of a child that reference this value of a parent. A cascade assigns the first.
     pub(super) fn child_spellings(&self, part: usize, value: &Value) -> Vec<Value> {
         let (own, its) = self.types(part);
-        if own.has_same_keys(its) || value.is_null() {
+        if own.has_same_keys(its) || own.has_wide_numbers() || its.has_wide_numbers() || value.is_null() {
             return Vec::from_iter(convert_exactly(value, own));
         }
         let (Value::Text(padded), Some(_)) = (value, own.loosely_referenced_length(its)) else {

@@ -51,7 +51,7 @@ pub(super) fn cast_from_jsonb(cast: &Cast) -> DfResult<Expr> {
         Some(T::Jsonb) => value.clone(),
         Some(to @ (T::Json | T::Text | T::Varchar { .. } | T::Char { .. })) => convert_to(value.clone(), to),
         Some(T::Boolean) => convert_to(text_of("boolean"), T::Boolean),
-        Some(to @ (T::Real | T::Double | T::Decimal { .. })) => convert_to(text_of("number"), to),
+        Some(to @ (T::Real | T::Double | T::Decimal { .. } | T::Numeric { .. })) => convert_to(text_of("number"), to),
         Some(to @ (T::SmallInt | T::Integer | T::BigInt | T::Unsigned)) => {
             // Convert through a decimal of scale 0, so that a fraction is rounded.
             convert_to(convert_to(text_of("number"), T::Decimal { precision: DECIMAL_PRECISION_MAX, scale: 0 }), to)

@@ -75,7 +75,13 @@ fn mark_of_field(field: &Field) -> Option<ColumnType> {
         T::Jsonb | model::canonical_text_types!() => true,
         T::Uuid | T::Json => ty.element().is_some(),
         T::Boolean | T::SmallInt | T::Integer | T::BigInt | T::Unsigned | T::Real | T::Double => false,
-        T::Decimal { .. } | T::Char { .. } | T::Varchar { .. } | T::Text | T::Varbinary | T::Interval => false,
+        T::Decimal { .. }
+        | T::Numeric { .. }
+        | T::Char { .. }
+        | T::Varchar { .. }
+        | T::Text
+        | T::Varbinary
+        | T::Interval => false,
         T::Date | T::Time | T::Timestamp | T::TimestampTz | T::Array(_) => false,
     })
 }

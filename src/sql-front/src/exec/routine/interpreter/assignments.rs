@@ -8,7 +8,9 @@ use super::memory::{check_value_size, datum_bytes, row_bytes};
 use crate::body::datum::{Datum, EXACT_NUMERIC, Record, Scalar, plain_type};
 use crate::body::{Expression, Target};
 use crate::routine::compiled::StoredType;
-use crate::routine::values::{convert, convert_record, exact_value, needs_no_conversion, settle_record};
+use crate::routine::values::{
+    convert, convert_record, exact_value, needs_no_conversion, settle_record, with_exact_numbers,
+};
 use crate::statement::DeclaredType;
 use light::value::heap_bytes;
 use model::array::{ELEMENTS_MAX, too_many_elements};
@@ -112,8 +114,14 @@ impl Interpreter<'_> {
         Ok(Change::Variable(variable, converted))
     }
 
+    /// Returns a row of a result with the numbers that this routine computes with.
+    pub(super) fn with_own_numbers(&self, row: Record) -> Record {
+        if self.has_exact_numbers() { with_exact_numbers(row) } else { row }
+    }
+
     /// Converts a row for one record, or for a scalar target for each column. Targets without a column get NULL.
     pub(super) fn changes_for_row(&self, targets: &[Target], row: Record) -> Result<Vec<Change>> {
+        let row = self.with_own_numbers(row);
         match targets {
             [record] if self.is_whole_record(record) => Ok(vec![self.change(record, Datum::Record(row))?]),
             _ => targets.iter().enumerate().map(|(at, it)| self.change(it, Datum::Scalar(row.field(at)))).collect(),

@@ -30,8 +30,8 @@ impl Interpreter<'_> {
         let (mut arguments, mut bytes) = (Vec::with_capacity(using.len()), 0);
         for argument in using {
             let argument = match self.evaluate(argument, Expected::Any).await? {
-                Datum::Scalar(scalar) => Datum::Scalar(narrowed(scalar)?),
-                record => record,
+                Datum::Scalar(scalar) if !self.has_exact_numbers() => Datum::Scalar(narrowed(scalar)?),
+                other => other,
             };
             bytes += datum_bytes(&argument);
             check_value_size(bytes)?;
@@ -63,6 +63,6 @@ impl Interpreter<'_> {
             let (schema, transition_tables) = (own.schema, own.transition_tables);
             bind_statement(sql, Environment { body, schema, variables: &variables, transition_tables })
         })?;
-        Ok((statement, Inputs::read(&reads.inputs, &variables, self.zone())?))
+        Ok((statement, self.inputs(&reads.inputs, &variables, self.zone())?))
     }
 }

@@ -177,7 +177,7 @@ impl Interpreter<'_> {
     }
 
     fn read_inputs(&self, parameters: Parameters<'_>, zone: TimeZone) -> Result<Inputs> {
-        Inputs::read((0..).map_while(|position| parameters.get(position)), &self.variables, zone)
+        self.inputs((0..).map_while(|position| parameters.get(position)), &self.variables, zone)
     }
 
     async fn compute_without_tree(&self, formula: &Formula, parameters: Parameters<'_>) -> Result<Scalar> {
@@ -221,7 +221,7 @@ impl Interpreter<'_> {
     /// The row of an expression's query; NULLs if it has none.
     async fn only_row(&self, query: &Statement, id: Option<u64>, inputs: Inputs) -> Result<Record> {
         match self.execute_cached(Nested::plain(query), id, &[], &|| query.clone(), inputs).await? {
-            StatementResult::Rows(set) if set.count <= 1 => first_row(&set),
+            StatementResult::Rows(set) if set.count <= 1 => first_row(&set).map(|row| self.with_own_numbers(row)),
             _ => {
                 let message = "an expression returned more than one row";
                 Err(Error::precise(Code::InvalidStatement, sqlstate::CARDINALITY_VIOLATION, message))

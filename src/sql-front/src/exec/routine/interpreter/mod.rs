@@ -41,9 +41,11 @@ use crate::body::datum::{Datum, Scalar};
 use crate::body::{Body, Jump, Target};
 use crate::exec::Execution;
 use crate::expand::row_arguments::split_row;
+use crate::expand::variables::Input;
 use crate::routine::Procedure;
 use crate::routine::compiled::{CompiledBody, StoredType};
 use crate::routine::formula::BodyKind;
+use crate::routine::formula::Inputs;
 use crate::routine::values::{needs_no_conversion, record_of};
 use crate::trigger_call::TriggerCall;
 use cursors::Cursors;
@@ -198,6 +200,23 @@ impl<'a> Interpreter<'a> {
     /// Whether its expressions get typed trees. Those of older routines, and of basic ones, must keep their results.
     fn uses_binder(&self) -> bool {
         !self.is_basic() && self.rules.recorded.is_some_and(SqlRules::has_format_17)
+    }
+
+    /// Whether the binder plans both its expressions and its statements, so that a NUMERIC is never rounded.
+    fn has_exact_numbers(&self) -> bool {
+        self.uses_binder() && self.rules.uses_binder() && self.schema().uses_binder()
+    }
+
+    fn inputs<'i>(
+        &self,
+        inputs: impl IntoIterator<Item = &'i Input>,
+        variables: &[Datum],
+        zone: TimeZone,
+    ) -> Result<Inputs> {
+        match self.has_exact_numbers() {
+            true => Inputs::read_exact(inputs, variables, zone),
+            false => Inputs::read(inputs, variables, zone),
+        }
     }
 
     async fn check_interrupts(&self) -> Result<()> {

@@ -172,7 +172,7 @@ impl Interpreter<'_> {
         self.check_width(set.columns.len())?;
         let (ty, mut reader) = (row_type_of_result(set), Reader::new(&set.rows));
         let count = if self.routine.returns.is_set() { set.count } else { set.count.min(1) };
-        (0..count).try_for_each(|_| self.add_row(fields_of(&read_row(&mut reader, &ty)?)))
+        (0..count).try_for_each(|_| self.add_row(fields_of(&self.with_own_numbers(read_row(&mut reader, &ty)?))))
     }
 
     /// Checks that `add_result_rows` can convert these rows.
@@ -182,7 +182,8 @@ impl Interpreter<'_> {
         }
         self.check_width(set.columns.len())?;
         let (ty, mut reader) = (row_type_of_result(set), Reader::new(&set.rows));
-        (0..set.count).try_for_each(|_| self.converted(fields_of(&read_row(&mut reader, &ty)?)).map(drop))
+        (0..set.count)
+            .try_for_each(|_| self.converted(fields_of(&self.with_own_numbers(read_row(&mut reader, &ty)?))).map(drop))
     }
 
     fn check_width(&self, width: usize) -> Result<()> {

@@ -19,6 +19,7 @@ use crate::routine::values::first_row;
 use crate::routine::{column_count_error, no_rows_error};
 use crate::statement::{InsertSource, Statement};
 use crate::submission::as_task_insert;
+use model::numeric::column::is_wide;
 use model::routine::{Language, Returns};
 use model::{Code, ColumnType, Error, Result, TransactionModes, Value, sqlstate};
 use sql_cluster::result::{RowSet, StatementResult};
@@ -50,14 +51,16 @@ fn spell_long_arrays(inputs: &mut Inputs) {
     }
 }
 
-/// Identifies a statement with its computed values and its casts, which depend on the types of inputs and on NULLs.
+/// Identifies a statement with its computed values and its casts, which depend on the types of inputs, on NULLs and
+/// on wide numbers.
 fn plan_key(id: u64, computed: &[(usize, Expr)], inputs: &Inputs) -> String {
     let mut key = String::with_capacity(64);
     // Writing to a string cannot fail.
     _ = write!(key, "{id}");
     computed.iter().for_each(|(at, _)| _ = write!(key, " {at}"));
     for (value, ty) in inputs.values.iter().zip(&inputs.types) {
-        _ = write!(key, "{}{ty}", if value.is_null() { '?' } else { ',' });
+        let needs_cast = value.is_null() || ty.has_wide_numbers() && is_wide(value);
+        _ = write!(key, "{}{ty}", if needs_cast { '?' } else { ',' });
     }
     key
 }
@@ -122,7 +125,7 @@ impl Interpreter<'_> {
     ) -> Result<(Arc<Bound<Statement>>, Inputs, TimeZone)> {
         self.with_environment(|environment| {
             let (bound, zone) = (self.compiled.statement(sql, environment)?, environment.schema.time_zone());
-            Inputs::read(&bound.reads.inputs, &self.variables, zone).map(|inputs| (bound, inputs, zone))
+            self.inputs(&bound.reads.inputs, &self.variables, zone).map(|inputs| (bound, inputs, zone))
         })
     }
 
@@ -262,7 +265,7 @@ impl Interpreter<'_> {
         if schema.routines_named(&call.name.text).iter().all(|callee| callee.outputs().next().is_none()) {
             return Ok(Vec::new());
         }
-        let inputs = Inputs::read(&bound.reads.inputs, &self.variables, self.zone())?;
+        let inputs = self.inputs(&bound.reads.inputs, &self.variables, self.zone())?;
         let Statement::Call(mut typed) =
             with_variable_casts(&bound.tree, &inputs.types, &inputs.values, &*self.schema())?
         else {

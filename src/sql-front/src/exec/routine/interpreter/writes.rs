@@ -21,7 +21,7 @@ fn is_assigned_alike(from: ColumnType, to: ColumnType, zone: TimeZone) -> bool {
         (T::Text | T::Varchar { .. }, T::Text | T::Varchar { .. }) | (T::Json, T::Jsonb) => true,
         (T::TimestampTz, T::Timestamp) => zone.is_utc(),
         // The scale of a quotient depends on the types of its operands, which differ between the two.
-        (T::Decimal { .. } | T::Array(_), _) => false,
+        (T::Decimal { .. } | T::Numeric { .. } | T::Array(_), _) => false,
         _ => from == to || from.is_integer() && to.is_integer(),
     }
 }

@@ -164,7 +164,8 @@ end
 -- Decimals, intervals and JSON can arrive as strings too, but their minus sign begins no formula.
 local function is_string(value, sql_type)
     return type(value) == 'string'
-        and not (sql_type:find('^decimal') or sql_type == 'interval' or sql_type:find('^jsonb?$'))
+        and not (sql_type:find('^decimal') or sql_type:find('^numeric'))
+        and not (sql_type == 'interval' or sql_type:find('^jsonb?$'))
 end
 
 -- A spreadsheet may also split at a semicolon or a tab, and would take the rest of the value for a cell.

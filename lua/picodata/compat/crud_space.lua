@@ -30,7 +30,7 @@ local spaces = {}
 local TYPE_OF_SQL = {
     boolean = 'boolean', smallint = 'integer', integer = 'integer', bigint = 'integer', unsigned = 'unsigned',
     real = 'double', double = 'double', decimal = 'decimal', varbinary = 'varbinary', uuid = 'uuid', json = 'any',
-    array = 'array',
+    array = 'array', numeric = 'decimal',
 }
 
 local Space = {}

@@ -122,7 +122,8 @@ local field_types = {
         sql = ('DECIMAL(38, %d)'):format(DECIMAL_SCALE),
         accepts = decimal.is_decimal,
         to_column = exact_decimal,
-        from_column = decimal.trim,
+        -- A NUMERIC that no decimal holds is a string.
+        from_column = function(value) return is_string(value) and value or decimal.trim(value) end,
     },
     string = {sql = 'TEXT', accepts = is_string},
     varbinary = {

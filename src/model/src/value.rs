@@ -332,7 +332,8 @@ pub fn parse_uuid(text: &str) -> Result<[u8; 16]> {
     let bad =
         || Error::precise(Code::WrongType, sqlstate::INVALID_TEXT_REPRESENTATION, format!("\"{text}\" is not a UUID"));
     let mut uuid = [0u8; 16];
-    let digits: Vec<u8> = text.bytes().filter(|b| *b != b'-').collect();
+    let bare = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(text);
+    let digits: Vec<u8> = bare.bytes().filter(|b| *b != b'-').collect();
     if digits.len() != 32 {
         return Err(bad());
     }

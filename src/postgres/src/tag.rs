@@ -4,8 +4,8 @@ use crate::words::Words;
 use std::borrow::Cow;
 
 /// Words between CREATE and the kind of object, which a tag leaves out.
-const MODIFIERS: [&str; 9] =
-    ["or", "replace", "unique", "constraint", "global", "local", "temp", "temporary", "unlogged"];
+const MODIFIERS: [&str; 10] =
+    ["or", "replace", "recursive", "unique", "constraint", "global", "local", "temp", "temporary", "unlogged"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tag {
@@ -95,6 +95,7 @@ mod tests {
             ("WITH a AS (SELECT 1) (SELECT 1) FOR UPDATE", "SELECT", true),
             ("create unique index i ON t (a)", "CREATE INDEX", false),
             ("CREATE OR REPLACE VIEW v AS SELECT 1", "CREATE VIEW", false),
+            ("CREATE RECURSIVE VIEW v (n) AS SELECT 1", "CREATE VIEW", false),
             ("CREATE CONSTRAINT TRIGGER c AFTER INSERT ON t", "CREATE TRIGGER", false),
             ("CREATE TABLE t (a int GENERATED ALWAYS AS IDENTITY)", "CREATE TABLE", false),
             ("CREATE TABLE t AS SELECT 1", "SELECT", true),

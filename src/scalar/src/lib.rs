@@ -31,3 +31,6 @@ pub use functions::builtins;
 pub use model::numeric::{self, Numeric};
 pub use table::Entry;
 pub use types::{Base, Field, Modifier, Type};
+
+/// The digits on each side of the point of a NUMERIC that is the key of a window's RANGE with an offset.
+pub const RANGE_KEY_DIGITS: usize = 37;

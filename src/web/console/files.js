@@ -1,6 +1,6 @@
 // Converts the rows of a result to text, for cells and for files.
 
-const NUMERIC = ['smallint', 'integer', 'bigint', 'unsigned', 'real', 'double', 'decimal'];
+const NUMERIC = ['smallint', 'integer', 'bigint', 'unsigned', 'real', 'double', 'decimal', 'numeric'];
 
 export const isNumeric = column => NUMERIC.includes(column.type);
 

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from harness import backups, cli, pg
+from harness import backups, cli, environment, pg
 from pg.comparison import outcome
 
 NUMBERS = ["19.90", "3.5e-12", "-1e60", "0." + "3" * 45, "NaN", "Infinity"]
@@ -50,11 +50,11 @@ def test_moves_a_backup_and_a_restart(cluster, tmp_path):
 
 
 def test_a_dump(cluster):
-    instance, environment = cluster[0], pg.environment(cluster[0])
+    instance, variables = cluster[0], pg.environment(cluster[0])
     rows = rows_of(instance)
-    dump = subprocess.run(["pg_dump", "-wO"], env=environment, stdout=subprocess.PIPE, check=True).stdout
+    dump = subprocess.run(["pg_dump", "-wO"], env=variables, stdout=subprocess.PIPE, check=True).stdout
     instance.sql("DROP TABLE t")
-    subprocess.run(["psql", "-Xw", "-v", "ON_ERROR_STOP=1"], env=environment, input=dump, check=True)
+    subprocess.run(["psql", "-Xw", "-v", "ON_ERROR_STOP=1"], env=variables, input=dump, check=True)
     assert rows_of(instance) == rows
 
 
@@ -63,7 +63,8 @@ def test_an_export_and_an_import(cluster, tmp_path, suffix):
     instance, path = cluster[0], tmp_path / f"rows.{suffix}"
     with pg.connect(instance) as connection:
         connection.execute(f"CREATE TABLE loaded {COLUMNS}")
+    home = {**environment(), "HOME": str(tmp_path)}
     for command, table in ("export", "t"), ("import", "loaded"):
-        status, _, errors = cli.run(command, table, path, cli.address(instance))
+        status, _, errors = cli.run(command, table, path, cli.address(instance), env=home, cwd=tmp_path)
         assert status == 0, errors
     assert rows_of(instance, "loaded") == rows_of(instance)

@@ -57,6 +57,16 @@ def test_queries_have_the_stored_values(amounts, executor):
     )
 
 
+def test_a_frame_with_an_offset_is_exact_or_refused(amounts):
+    query = """SELECT id, count(*) OVER (ORDER BY n {} RANGE BETWEEN {} PRECEDING AND {} FOLLOWING)
+        FROM t WHERE {} ORDER BY id"""
+    offsets = ["0", "3", "16.9", "0.0000000000035", "0.0000000000034", "1e30"]
+    narrow = "id IN (0, 1, 2, 3, 4, 5, 15, 16)"
+    assert_same(amounts, [query.format(order, it, it, narrow) for it in offsets for order in ("ASC", "DESC")])
+    for at in 8, 9, 12, 13:
+        assert outcome(amounts[0], query.format("", 1, 1, f"id = {at}")) == "0A000"
+
+
 def test_each_way_to_write_keeps_the_value(pair):
     execute_in_both(
         pair, "CREATE TABLE t (id int PRIMARY KEY, n numeric, m numeric[]);\nCREATE TABLE u (id int, n numeric)"
@@ -258,7 +268,8 @@ CREATE TRIGGER audit BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION audit();
 CREATE FUNCTION selected(k int) RETURNS numeric LANGUAGE plpgsql AS $$ DECLARE v numeric; BEGIN
     SELECT n INTO v FROM t WHERE id = k; RETURN v; END $$;
 CREATE FUNCTION by_record(k int) RETURNS text LANGUAGE plpgsql AS $$ DECLARE r record; w t%ROWTYPE; v t.n%TYPE; BEGIN
-    FOR r IN SELECT * FROM t WHERE id = k LOOP v := r.n; END LOOP; SELECT * INTO w FROM t WHERE id = k; RETURN v || ' ' || w; END $$;
+    FOR r IN SELECT * FROM t WHERE id = k LOOP v := r.n; END LOOP; SELECT * INTO w
+    FROM t WHERE id = k; RETURN v || ' ' || w; END $$;
 CREATE FUNCTION equal_to(v numeric) RETURNS bigint LANGUAGE plpgsql AS $$ BEGIN
     RETURN (SELECT count(*) FROM t WHERE n = v AND n + 1 = v + 1); END $$;
 CREATE FUNCTION executed(v numeric) RETURNS text LANGUAGE plpgsql AS $$ DECLARE s text; BEGIN
@@ -276,6 +287,33 @@ def test_routines_keep_all_digits(amounts):
     statements += [("SELECT equal_to(%s)", [Decimal(it)]) for it in VALUES]
     statements += ["UPDATE t SET s = 'x'", "SELECT * FROM t ORDER BY id", "SELECT * FROM log ORDER BY id"]
     assert_same(amounts, statements)
+
+
+PROCEDURES = """CREATE PROCEDURE plain(k int, v numeric DEFAULT 1.5) LANGUAGE plpgsql AS $$ BEGIN
+    UPDATE t SET n = v WHERE id = k; END $$;
+CREATE PROCEDURE in_sql(k int, v numeric) LANGUAGE sql AS 'UPDATE t SET n = n + v WHERE id = k';
+CREATE PROCEDURE returning_it(k int, INOUT v numeric) LANGUAGE plpgsql AS $$ BEGIN
+    UPDATE t SET n = v WHERE id = k RETURNING n * 1.0 INTO v; END $$;
+CREATE PROCEDURE copying(k int) LANGUAGE plpgsql AS $$ DECLARE v numeric; BEGIN
+    SELECT n INTO v FROM t WHERE id = k; CALL plain(0, v); END $$;
+CREATE PROCEDURE basic(k int, factor int) LANGUAGE plpgsql AS $$ BEGIN
+    UPDATE t SET n = n * factor + 0.10 WHERE id = k; UPDATE t SET n = n - factor, s = n WHERE id = k; END $$;
+CREATE FUNCTION same(v numeric) RETURNS numeric LANGUAGE plpgsql AS $$ BEGIN RETURN v; END $$"""
+
+
+def test_procedures_keep_all_digits(amounts):
+    execute_in_both(amounts, PROCEDURES)
+    calls = ["CALL plain(0)"]
+    for at, text in enumerate(VALUES):
+        calls += [f"CALL {name}(0, '{text}')" for name in ("plain", "in_sql", "returning_it")]
+        calls += [("CALL plain(0, %s)", [Decimal(text)]), f"CALL copying({at})", "CALL basic(0, 3)"]
+        calls += [("SELECT same(%s)", [Decimal(text)]), f"SELECT same({text if text[-1].isdigit() else 0})"]
+    assert_same(amounts, [step for call in calls for step in (call, "SELECT * FROM t WHERE id = 0")])
+
+
+@pytest.mark.parametrize("declared", ["39,1", "3,4", "3,-1"])
+def test_iproto_declares_only_decimals(pg_cluster, declared):
+    expect_error("INVALID_STATEMENT", pg_cluster[0].sql, f"CREATE TABLE refused (n DECIMAL({declared}))")
 
 
 def as_sent(text):

@@ -105,6 +105,9 @@ WITH_QUERY = [
     "n := n / 4; UPDATE stock SET amount = amount * n RETURNING amount INTO n; t := round(n, 6)",
     "n := n / 4; EXECUTE 'SELECT round($1 * $1, 6)' INTO t USING n",
     "DECLARE s stock; BEGIN SELECT * INTO s FROM stock; s.price := 1 / 3.00000000000000000000000000; t := s.price; END",
+    "n := 'NaN'; UPDATE stock SET amount = n RETURNING amount INTO t",
+    "n := 1e40; UPDATE stock SET amount = n RETURNING amount INTO t",
+    "at := 'infinity'::timestamptz + interval '1 day'; t := at",
     # A variable keeps its sign and its type in a statement.
     "k := -k; n := -n; SELECT concat_ws(' ', -k, - -k, -n, id - k) INTO t FROM stock",
     "k := -k; UPDATE stock SET amount = -k; SELECT amount INTO t FROM stock",
@@ -153,9 +156,7 @@ def test_an_expression_has_the_value_of_postgresql(pair, body):
 @pytest.mark.parametrize(
     ("body", "sqlstate"),
     [
-        ("n := 'NaN'; UPDATE stock SET amount = n", "22003"),
-        ("n := 1e40; UPDATE stock SET amount = n", "22003"),
-        ("at := 'infinity'::timestamptz + interval '1 day'", "22008"),
+        ("n := 1e40; UPDATE stock SET price = n", "22003"),
         ("d := d + 4000000", "22008"),
     ],
 )

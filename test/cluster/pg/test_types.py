@@ -34,7 +34,7 @@ VALUES = {
     "float4": (["1.1", "1e6", "123456", "1e-5", "3.4028235e38", "1e-45", "NaN", "-Infinity"], ["1e39", "x"]),
     "float8": (["0.1", "1e15", "123456789012345", "1.7976931348623157e308", "5e-324", "NaN", "inf"], ["1e309", ""]),
     "numeric(38,10)": (["0", "-0.00000000005", "10000", "1e20", "1234567890123456789012345678.0123456789"], ["1e28"]),
-    "numeric": (["0", "1.25", "-100", "0.0000000001"], ["x"]),
+    "numeric": (["0", "1.25", "-100", "0.0000000001", "1.50", "NaN", "1e40"], ["x"]),
     "numeric(5,0)": (["0.5", "99999"], ["99999.5", "1,5"]),
     "numeric(7,4)": (["0", "100", "-12.345", "0.0001"], ["x"]),
     "char(3)": (["", "é", "abc  "], []),
@@ -42,7 +42,7 @@ VALUES = {
     "text": (["", 'it\'s \\ "é"\n\U0001f600'], [b"\xff", b"\xed\xa0\x80"]),
     "bytea": (["", "\\x00ff5C", "a\\\\b\\001"], ["\\9"]),
     "uuid": ([UUID, "{" + UUID.upper() + "}", UUID.replace("-", "")], [UUID[:-1], ""]),
-    "date": (["2000-01-01", "0001-01-01", "9999-12-31", "2020-01-01 +00"], ["2023-02-29", "x"]),
+    "date": (["2000-01-01", "0001-01-01", "9999-12-31", "2020-01-01 +00", "infinity"], ["2023-02-29", "x"]),
     "time": (["00:00", "23:59:59.999999", "12:00:00.50"], ["x", "25:00"]),
     "timestamp": (["1999-12-31 23:59:59.999999", "0001-01-01", "2024-01-01T10:00:00+03"], ["2024-13-01", "x"]),
     "timestamptz": (["2024-06-01 12:00:00.5+05:30", "1969-12-31 23:59:59Z", "2024-01-01"], ["x"]),
@@ -270,9 +270,7 @@ def test_a_malformed_binary_value_is_refused(both, name, data):
     assert compare(both, execute, "SELECT 1")["rows"] == [[b"1"]]
 
 
-@pytest.mark.parametrize(
-    ("name", "text"), [("numeric", "NaN"), ("numeric", "1e40"), ("date", "infinity"), ("timestamp", "10000-01-01")]
-)
+@pytest.mark.parametrize(("name", "text"), [("timestamp", "10000-01-01"), ("date", "10000-01-01")])
 def test_a_value_that_only_postgresql_has_is_refused(both, name, text):
     [[binary]] = outcome(execute(both[1], "SELECT $1", [text], [name], received=BINARY))["rows"]
     for value, sent in (text, TEXT), (binary, BINARY):

@@ -191,7 +191,7 @@ impl Binder<'_> {
     ///
     /// Errors: as `resolve_function`.
     pub(crate) fn choose_function(&mut self, name: &str, arguments: &mut Arguments) -> Result<Resolved> {
-        if self.catalog.is_lenient() {
+        if self.catalog.is_lenient() && !arguments.is_variadic {
             self.adapt_arguments(name, &mut arguments.values)?;
         }
         self.choose(name, false, arguments)

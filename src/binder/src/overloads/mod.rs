@@ -182,7 +182,11 @@ impl Binder<'_> {
             let text = signature.parameters[position].default.clone();
             Ok(Expr::constant(text.map_or(Value::Null, Value::Text), Type::UNKNOWN))
         };
+        let spreads = arguments.is_variadic && signature.parameters.last().is_some_and(|it| it.pattern == Pattern::Any);
         let mut operands = self.operands(&resolved, signature, arguments, &default)?;
+        if spreads {
+            return spreading_call(signature, operands, resolved.result);
+        }
         self.allow_either_dialect(resolved.entry, &mut operands)?;
         Ok(Expr::new(Operation::Call(resolved.entry), with_printed_names(&signature.name, operands), resolved.result))
     }
@@ -207,9 +211,6 @@ impl Binder<'_> {
         placed.sort_by_key(|(position, _)| *position);
         let mut operands: Vec<Expr> = placed.into_iter().map(|(_, operand)| operand).collect();
         match (parameters.last().filter(|_| signature.is_variadic), arguments.is_variadic) {
-            (Some(last), true) if last.pattern == Pattern::Any => {
-                return Err(unsupported(format_args!("VARIADIC in a call of {}", signature.name)));
-            }
             // A default is an array already.
             (Some(last), false) if last.pattern != Pattern::Any && targets.len() >= parameters.len() => {
                 let items = operands.split_off(parameters.len() - 1);
@@ -219,4 +220,16 @@ impl Binder<'_> {
         }
         Ok(operands)
     }
+}
+
+/// Builds the call of a function with `VARIADIC any` that gets its arguments as one array.
+fn spreading_call(signature: &Signature, operands: Vec<Expr>, result: Type) -> Result<Expr> {
+    let name = &signature.name;
+    let fixed = if operands.len() > 1 { "text," } else { "" };
+    let entry = builtins().by_id(&format!("variadic_{name}({fixed}anyarray)"));
+    let entry = entry.ok_or_else(|| unsupported(format_args!("VARIADIC in a call of {name}")))?;
+    if operands.last().is_none_or(|array| array.ty.element().is_none()) {
+        return Err(invalid(sqlstate::DATATYPE_MISMATCH, "the argument after VARIADIC must be an array"));
+    }
+    Ok(Expr::new(Operation::Call(entry), with_printed_names(name, operands), result))
 }

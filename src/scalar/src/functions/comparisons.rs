@@ -3,6 +3,7 @@
 use crate::Type;
 use crate::call::{Argument, Body, Call, IntoValue, Typed, body};
 use crate::errors::{data_error, type_mismatch};
+use crate::functions::spread::Spread;
 use crate::order::compare;
 use crate::table::{Table, Volatility};
 use model::{Result, Value, sqlstate};
@@ -51,6 +52,8 @@ pub(super) fn register(table: &mut Table) {
     table.syntax("least(VARIADIC any) -> any", body!(|all| extreme(all, Ordering::Less)?)).called_on_null();
     table.function("num_nulls(VARIADIC any) -> int4", body!(|all| count(all, true))).called_on_null();
     table.function("num_nonnulls(VARIADIC any) -> int4", body!(|all| count(all, false))).called_on_null();
+    table.syntax("variadic_num_nulls(anyarray) -> int4", body!(|all: Spread| all.0.map(|all| count(all, true))));
+    table.syntax("variadic_num_nonnulls(anyarray) -> int4", body!(|all: Spread| all.0.map(|all| count(all, false))));
 
     let enum_functions: [(&str, Body); 4] = [
         ("enum_first(anyenum) -> anyenum", body!(|it| existing(labels(it)?.first())?)),

@@ -18,6 +18,7 @@ mod numbers;
 mod patterns;
 mod sequences;
 mod session;
+mod spread;
 mod strings;
 
 use crate::table::Table;

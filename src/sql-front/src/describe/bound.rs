@@ -9,11 +9,13 @@ use crate::dml::query_of;
 use crate::expand::overloads;
 use crate::names::NameResolver;
 use crate::parse::Parsed;
+use crate::plain_numeric::PLAIN_NUMERIC;
 use crate::queries::QueryEngine;
 use crate::statement::compound::Definitions;
 use crate::statement::returning::with_extra_sources;
 use crate::statement::{Assignment, Call, Compound, Insert, InsertSource, OnConflict, SchemaAction, Statement};
 use crate::submission::is_task_insert;
+use model::rules::SqlRules;
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{ColumnType, Result, sqlstate};
 use postgres::types::{Description, Field, NO_MODIFIER, Type};
@@ -250,9 +252,11 @@ impl Describer<'_> {
         self.values(&stored(arguments.iter().zip(&types)))?;
         let field = |name: &str, ty: ColumnType| Field::new(name, Type::of_column(ty).0);
         let mut fields: Vec<Field> = routine.table_columns().iter().map(|(name, ty)| field(name, *ty)).collect();
+        // See `Procedure::passed_type`. A procedure with outputs is not basic.
+        let is_exact = routine.rules.is_some_and(SqlRules::uses_binder);
         for (name, ty) in routine.output_columns() {
             let is_padded = matches!(ty.scalar(), ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, .. });
-            fields.push(Field { is_padded, ..field(&name, ty) });
+            fields.push(Field { is_padded: is_padded && !(ty == PLAIN_NUMERIC && is_exact), ..field(&name, ty) });
         }
         Ok(Some(fields).filter(|fields| !fields.is_empty()))
     }

@@ -25,9 +25,11 @@ pub(crate) use sightings::{Sighting, sightings};
 use crate::body::raise::{Raise, RaiseOption};
 use crate::body::{Action, Body, Destination, Expression, Fragment, Source, Step, Target, VariableType, basic};
 use crate::parse::body::parse_body;
+use crate::plain_numeric::PLAIN_NUMERIC;
 use crate::statement::Statement;
 use model::precision::rounded_digits;
 use model::routine::{Language, ParameterMode, Routine, RoutineKind};
+use model::rules::SqlRules;
 use model::{Error, Result};
 use sql_cluster::Schema;
 use sqlparser::ast::{Expr, Query};
@@ -72,8 +74,13 @@ pub(crate) fn bind_basic(routine: &Routine, body: &Body, schema: &dyn Schema) ->
     if !has_plain_signature || is_too_new || needs_interpreter {
         return Ok(None);
     }
-    let mut lowering = BasicLowering { body, schema, language: routine.language, error: None };
+    let mut lowering = BasicLowering { body, schema, language: routine.language, error: None, drops_rows: false };
     let Some((variables, steps)) = lowering.variables().zip(lowering.steps(&body.block.steps)) else { return Ok(None) };
+    // A basic body would round such a variable. But no other body may drop the rows of a query.
+    let has_plain_numeric = variables.iter().any(|variable| variable.ty == PLAIN_NUMERIC);
+    if has_plain_numeric && routine.rules.is_some_and(SqlRules::has_wide_numbers) && !lowering.drops_rows {
+        return Ok(None);
+    }
     lowering.error.map_or(Ok(Some(basic::Body { variables, steps })), Err)
 }
 
@@ -84,6 +91,8 @@ struct BasicLowering<'a> {
     language: Language,
     /// The first error of a name. It is reported only for a basic body: in others, tables may change before it matters.
     error: Option<Error>,
+    /// Whether a statement of PL/pgSQL returns rows that have no destination.
+    drops_rows: bool,
 }
 
 impl BasicLowering<'_> {
@@ -149,6 +158,8 @@ impl BasicLowering<'_> {
         if matches!(*sql.tree, Statement::Schema(_) | Statement::Explain { .. }) || self.returns_outputs(&sql.tree) {
             return None;
         }
+        let is_query = matches!(*sql.tree, Statement::Query(_));
+        self.drops_rows |= is_query && matches!(destination, Destination::Nowhere) && self.language != Language::Sql;
         let mut statement = Statement::clone(&sql.tree);
         self.note(Binder::by_position(self.body, self.schema, sql.scope).statement(&mut statement));
         let (statement, into) = match (statement, destination) {

@@ -15,7 +15,7 @@ pub fn bind_arguments(routine: &Routine, values: Vec<Value>) -> Result<Vec<Value
     let arguments: Vec<(Option<Name>, Value)> = values.into_iter().map(|value| (None, value)).collect();
     let arguments = order_arguments(routine, &arguments)?.into_iter().zip(&routine.parameters);
     let value = |passed: Option<&Value>, parameter: &Parameter| passed.or(parameter.default.as_ref()).cloned();
-    arguments.map(|(passed, p)| coerce_argument(value(passed, p).unwrap_or(Value::Null), p)).collect()
+    arguments.map(|(passed, p)| coerce_argument(value(passed, p).unwrap_or(Value::Null), &p.name, p.ty)).collect()
 }
 
 /// Converts the output of `RoutineRunner::run_lua` to a result with the procedure's declared types.

@@ -26,12 +26,13 @@ use crate::body::basic::{Body, Step};
 use crate::expand::variables::bind_basic;
 use crate::parse::body::parse_body;
 use crate::parse::name_scope::may_name_catalog_namesake;
+use crate::plain_numeric::PLAIN_NUMERIC;
 use crate::program::AllowedSteps;
 use crate::statement::Statement;
 use compiled::CompiledBody;
 use formula::BodyKind;
 use model::error::closest_name;
-use model::routine::{CALL_DEPTH_MAX, Language, Parameter, Routine, RoutineKind};
+use model::routine::{CALL_DEPTH_MAX, Language, Routine, RoutineKind};
 use model::rules::SqlRules;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate, text};
 use sql_cluster::Schema;
@@ -90,6 +91,12 @@ impl Procedure {
         let writes_in_steps = transaction.is_none() && counts.writes > 0 && !is_single;
         let compiled = CompiledBody::new(parsed, BodyKind::Basic, schema)?;
         Ok(Procedure { routine, compiled, basic: Some(body), script, transaction, is_single, writes_in_steps })
+    }
+
+    /// The type in which an argument or a result of a declared type is passed between a CALL and the body.
+    pub(crate) fn passed_type(&self, declared: ColumnType, schema: &dyn Schema) -> ColumnType {
+        let is_exact = self.basic.is_none() && self.routine.rules.is_some_and(SqlRules::uses_binder);
+        if declared == PLAIN_NUMERIC && is_exact && schema.uses_binder() { ColumnType::NUMERIC } else { declared }
     }
 
     /// A routine that only the interpreter can run.
@@ -270,9 +277,9 @@ pub(super) fn no_rows_error() -> Error {
 }
 
 /// Converts an argument to its parameter's type.
-pub(super) fn coerce_argument(value: Value, parameter: &Parameter) -> Result<Value> {
-    coerce_variable(value, parameter.ty).map_err(|mut error| {
-        error.message = format!("parameter \"{}\": {}", parameter.name, error.message);
+pub(super) fn coerce_argument(value: Value, name: &str, ty: ColumnType) -> Result<Value> {
+    coerce_variable(value, ty).map_err(|mut error| {
+        error.message = format!("parameter \"{name}\": {}", error.message);
         error
     })
 }

@@ -2,11 +2,11 @@
 
 use super::Rows;
 use super::aggregates::{Part, Parts};
-use crate::exprs::{Lowered, Purpose, common_form};
+use crate::exprs::{Lowered, Purpose, call, common_form};
 use crate::forms::{Digits, general_form};
 use crate::{Planner, expected, unsupported};
 use binder::relation::{AggregateCall, Computed, Frame, FrameBound, Window, WindowCall};
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DECIMAL256_MAX_PRECISION, DataType};
 use datafusion::common::DFSchema;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::{NullTreatment, WindowFunction};
@@ -18,7 +18,7 @@ use model::interval::Interval;
 use model::{Value, sqlstate};
 use scalar::errors::data_error;
 use scalar::table::Kind;
-use scalar::{Base, Expr, Type};
+use scalar::{Base, Expr, RANGE_KEY_DIGITS, Type};
 use sql_functions::errors::to_datafusion_error;
 use sql_functions::functions::infinite_times::only_finite;
 use sql_functions::functions::window_lists::window_variant_name;
@@ -171,7 +171,14 @@ impl Planner<'_> {
             (Units::Range, [sort]) if !offsets.is_empty() => {
                 let key = self.lower(&window.order[0].value, input)?;
                 let form = self.range_form(&key, &offsets)?;
-                let widened = Lowered { expr: sort.expr.clone(), ..key }.cast_to(&form)?;
+                let widened = match form {
+                    DataType::Decimal256(..) if key.ty.base() == Base::NUMERIC => {
+                        let text = call("range_key(numeric)", [window.order[0].value.clone()], Type::TEXT)?;
+                        self.lower(&text, input)?
+                    }
+                    _ => Lowered { expr: sort.expr.clone(), ..key },
+                };
+                let widened = widened.cast_to(&form)?;
                 // DataFusion would give the rows after an infinite key wrong frames.
                 sort.expr = if form.is_temporal() { only_finite(widened) } else { widened };
                 (WindowFrameUnits::Range, if form.is_temporal() { offsets[0].form.clone() } else { form })
@@ -208,7 +215,12 @@ impl Planner<'_> {
                     offsets.iter().fold(Digits::of(&key.form), |all, it| Some(all?.max(Digits::of(&it.form)?)));
                 // The sum of two such decimals has the same form, which DataFusion compares with that of the key.
                 let fits = |it: &Digits| it.whole + it.scale < crate::forms::NARROW_DIGITS_MAX;
-                digits.filter(fits).map(|it| DataType::Decimal128(crate::forms::NARROW_DIGITS_MAX, it.scale as i8))
+                let narrow = |it: Digits| DataType::Decimal128(crate::forms::NARROW_DIGITS_MAX, it.scale as i8);
+                let is_exact =
+                    |it: &Lowered| Digits::of(&it.form).is_some_and(|it| it.scale as usize <= RANGE_KEY_DIGITS);
+                let wide = DataType::Decimal256(DECIMAL256_MAX_PRECISION, RANGE_KEY_DIGITS as i8);
+                let is_numeric = key.ty.base() == Base::NUMERIC && offsets.iter().all(is_exact);
+                digits.filter(fits).map(narrow).or(is_numeric.then_some(wide))
             }
         };
         form.ok_or_else(|| unsupported(format_args!("RANGE with an offset over this value of the type {}", key.ty)))

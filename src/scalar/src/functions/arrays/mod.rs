@@ -25,7 +25,7 @@ pub(super) struct Array<'a> {
     /// The items of the first dimension.
     items: &'a [Value],
     ty: &'a Type,
-    element_type: &'a Type,
+    pub element_type: &'a Type,
     pub is_null: bool,
 }
 

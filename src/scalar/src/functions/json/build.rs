@@ -7,6 +7,7 @@ use super::DOCUMENT_TYPES;
 use crate::call::{Body, Call, Typed, body};
 use crate::errors::{check_allocation, data_error, invalid_parameter, type_mismatch};
 use crate::functions::arrays::{Array, subscript_error};
+use crate::functions::spread::Spread;
 use crate::table::Table;
 use crate::{Base, Type, array, text_format};
 use model::json::{is_json, write_string};
@@ -20,13 +21,22 @@ pub(super) fn register(table: &mut Table) {
     table.function("array_to_json(anyarray, bool) -> json", convert).stable();
     table.function("row_to_json(record) -> json", convert).stable();
     table.function("row_to_json(record, bool) -> json", convert).stable();
-    let builders: [(&str, Body); 2] = [
-        ("array", body!(|call, all| build_array(call, all)?)),
-        ("object", body!(|call, all| build_object(call, all)?)),
+    let builders: [(&str, Body, Body); 2] = [
+        (
+            "array",
+            body!(|call, all| build_array(call, all)?),
+            body!(|call, all: Spread| build_array(call, all.0.unwrap_or_default())?),
+        ),
+        (
+            "object",
+            body!(|call, all| build_object(call, all)?),
+            body!(|call, all: Spread| build_object(call, all.0.unwrap_or_default())?),
+        ),
     ];
     for ty in DOCUMENT_TYPES {
         table.function(&format!("to_{ty}(anyelement) -> {ty}"), convert).stable();
-        for (kind, body) in builders {
+        for (kind, body, spreading) in builders {
+            table.syntax(&format!("variadic_{ty}_build_{kind}(anyarray) -> {ty}"), spreading).stable();
             table.function(&format!("{ty}_build_{kind}() -> {ty}"), body).stable().called_on_null();
             table.function(&format!("{ty}_build_{kind}(VARIADIC any) -> {ty}"), body).stable().called_on_null();
         }

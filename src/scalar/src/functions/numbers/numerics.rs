@@ -1,9 +1,10 @@
 //! The operators and functions of NUMERIC. The module `numeric` computes them.
 
-use crate::Numeric;
 use crate::call::{Body, IntoValue, body, from_value};
+use crate::errors::unsupported;
 use crate::numeric::{Rounding, narrow};
 use crate::table::Table;
+use crate::{Numeric, RANGE_KEY_DIGITS};
 use model::{Decimal, Result, Value};
 
 pub(super) fn register(table: &mut Table) {
@@ -46,6 +47,7 @@ fn add_rounding(table: &mut Table) {
     table.function("floor(numeric) -> numeric", body!(|x: Numeric| x.round(0, Rounding::Floor)?));
     table.function("scale(numeric) -> int4", body!(|x: Numeric| x.scale().map(i64::from)));
     table.function("min_scale(numeric) -> int4", body!(|x: Numeric| x.trim_scale().scale().map(i64::from)));
+    table.syntax("range_key(numeric) -> text", body!(|x: Numeric| range_key(x)?));
     table.function("trim_scale(numeric) -> numeric", body!(|x: Numeric| x.trim_scale()));
 }
 
@@ -84,4 +86,18 @@ fn round(value: &Value, scale: i32) -> Result<Value> {
         return Ok(Value::Decimal(rounded));
     }
     Ok(from_value::<Numeric>(value)?.round(scale, Rounding::Nearest)?.into_value())
+}
+
+/// Prints the key of a window's RANGE, which the planner reads as a decimal with `RANGE_KEY_DIGITS` on each side of the
+/// point.
+fn range_key(number: Numeric) -> Result<String> {
+    let number = number.trim_scale();
+    let text = number.to_string();
+    if number.is_finite() && text.trim_start_matches('-').split('.').all(|it| it.len() <= RANGE_KEY_DIGITS) {
+        return Ok(text);
+    }
+    let what = format!(
+        "RANGE with an offset over a number that is not finite or has over {RANGE_KEY_DIGITS} digits on a side"
+    );
+    Err(unsupported(what))
 }

@@ -6,6 +6,7 @@ use super::output::{append, concatenate};
 use super::positions::Sequence;
 use crate::call::{Body, Call, Typed, body, from_value};
 use crate::errors::{check_allocation, data_error, invalid_parameter, out_of_range};
+use crate::functions::spread::Spread;
 use crate::quoting::{quote_identifier, quote_literal};
 use crate::table::Table;
 use crate::{Type, text_format};
@@ -28,6 +29,20 @@ pub(super) fn register(table: &mut Table) {
     ];
     for (signature, body) in printing {
         table.function(signature, body).stable().called_on_null();
+    }
+    let spreading: [(&str, Body); 3] = [
+        ("concat(anyarray)", body!(|call, all: Spread| all.0.map(|all| join(call, Some(""), all)).transpose()?)),
+        (
+            "concat_ws(text, anyarray)",
+            body!(|call, separator, all: Spread| all.0.map(|all| join(call, separator, all)).transpose()?),
+        ),
+        (
+            "format(text, anyarray)",
+            body!(|call, template, all: Spread| format(call, template, all.0.unwrap_or_default())?),
+        ),
+    ];
+    for (signature, body) in spreading {
+        table.syntax(&format!("variadic_{signature} -> text"), body).stable().called_on_null();
     }
 
     let literal: Body = body!(|call, value| literal(call, value)?);

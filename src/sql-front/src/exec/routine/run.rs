@@ -2,6 +2,7 @@
 
 use super::interpreter::{ExpressionCache, Interpreter};
 use super::scope::RoutineEntry;
+use crate::body::datum::Scalar;
 use crate::dml::{SourceCasts, parse_timestamptz_columns};
 use crate::exec::Execution;
 use crate::expand::overloads::resolve_procedure;
@@ -29,19 +30,22 @@ impl Execution<'_> {
     pub(crate) async fn call(&self, call: &Call) -> Result<StatementResult> {
         let schema = self.cluster.schema();
         let (routine, given) = resolve_procedure(call, self.params, self.text, &*schema)?;
+        let procedure = (routine.language != Language::Lua).then(|| self.executor.procedure(&routine, &*schema));
+        let procedure = procedure.transpose()?;
         let mut arguments = Vec::with_capacity(routine.parameters.len());
         for (argument, parameter) in given.iter().zip(&routine.parameters) {
-            let value = match argument {
+            let ty = procedure.as_ref().map_or(parameter.ty, |it| it.passed_type(parameter.ty, &*schema));
+            let value = match (argument, parameter.default.clone()) {
                 _ if !parameter.mode.is_input() => continue,
-                Some(expr) => self.assigned(expr, self.params, Some(parameter.ty)).await?,
-                None => parameter.default.clone().unwrap_or(Value::Null),
+                (Some(expr), _) => self.assigned(expr, self.params, Some(ty)).await?,
+                (None, Some(Value::Decimal(padded))) if ty != parameter.ty => Value::Decimal(padded.normalized()),
+                (None, default) => default.unwrap_or(Value::Null),
             };
-            arguments.push(coerce_argument(self.in_zone(value, parameter.ty)?, parameter)?);
+            arguments.push(coerce_argument(self.in_zone(value, ty)?, &parameter.name, ty)?);
         }
-        if routine.language == Language::Lua {
+        let Some(procedure) = procedure else {
             return self.call_lua(&routine, arguments, schema.definitions_version()).await;
-        }
-        let procedure = self.executor.procedure(&routine, &*schema)?;
+        };
         self.run_procedure(&procedure, arguments, schema.definitions_version()).await
     }
 
@@ -122,10 +126,12 @@ impl Execution<'_> {
             }
             let mut cache = ExpressionCache::default();
             let mut interpreter = Interpreter::new(self, &scope, procedure, &mut cache);
-            interpreter.set_arguments(arguments)?;
+            let passed = |ty| procedure.passed_type(ty, &*self.cluster.schema());
+            let typed = arguments.into_iter().zip(procedure.routine.inputs());
+            interpreter.set_typed_arguments(typed.map(|(value, it)| Scalar::new(value, passed(it.ty))))?;
             match &procedure.transaction {
                 Some(statements) => interpreter.run_as_transaction(statements).await.map(StatementResult::Count),
-                None => interpreter.run_procedure().await,
+                None => interpreter.run_procedure(passed).await,
             }
         })
     }
@@ -140,7 +146,8 @@ impl Execution<'_> {
         let mut expr = expr.clone();
         substitute(&mut expr, params);
         defer_instant_literal(&mut expr, self.time_zone());
-        if let Some(value) = literal::constant_value(&expr) {
+        let read = if to == Some(ColumnType::NUMERIC) { literal::exact_constant } else { literal::constant_value };
+        if let Some(value) = read(&expr) {
             return value;
         }
         let query = select_expression(expr)?;

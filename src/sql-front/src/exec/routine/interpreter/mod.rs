@@ -152,7 +152,7 @@ impl<'a> Interpreter<'a> {
         self.set_typed_arguments(typed)
     }
 
-    fn set_typed_arguments(&mut self, arguments: impl Iterator<Item = Scalar>) -> Result<()> {
+    pub fn set_typed_arguments(&mut self, arguments: impl Iterator<Item = Scalar>) -> Result<()> {
         let routine = self.routine;
         // A body in LANGUAGE sql has no variables for its output parameters.
         let parameters = routine.parameters.iter().filter(|it| it.mode.is_input() || routine.language != Language::Sql);

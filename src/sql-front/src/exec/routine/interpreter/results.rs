@@ -78,10 +78,11 @@ impl Interpreter<'_> {
     }
 
     /// Runs a procedure. Its result is the rows of RETURNS TABLE, the row of its output parameters, or else a count.
-    pub async fn run_procedure(&mut self) -> Result<StatementResult> {
+    /// `passed` gives the type in which the caller gets a value of a declared type.
+    pub async fn run_procedure(&mut self, passed: impl Fn(ColumnType) -> ColumnType) -> Result<StatementResult> {
         let columns: Vec<(String, ColumnType)> = match &self.routine.returns {
-            Returns::Rows(columns) => columns.clone(),
-            _ => self.routine.outputs().map(|output| (output.name.clone(), output.ty)).collect(),
+            Returns::Rows(columns) => columns.iter().map(|(name, ty)| (name.clone(), passed(*ty))).collect(),
+            _ => self.routine.outputs().map(|output| (output.name.clone(), passed(output.ty))).collect(),
         };
         self.run_with_result(&columns).await?;
         if columns.is_empty() {

@@ -311,6 +311,30 @@ def test_procedures_keep_all_digits(amounts):
     assert_same(amounts, [step for call in calls for step in (call, "SELECT * FROM t WHERE id = 0")])
 
 
+def test_array_variables_keep_all_digits(amounts):
+    execute_in_both(
+        amounts,
+        """CREATE FUNCTION changed(INOUT a numeric[], v numeric) LANGUAGE plpgsql AS $$ DECLARE x numeric; BEGIN
+            a := a || v; a[4] := a[1] * 1.0; a := array_append(a, 2.50); SELECT a || n INTO a
+            FROM t WHERE id = 2; FOREACH x IN ARRAY a LOOP a := a || x; END LOOP; END $$;
+        CREATE FUNCTION gathered() RETURNS text LANGUAGE plpgsql AS $$ DECLARE a numeric[]; BEGIN
+            SELECT array_agg(n ORDER BY id) INTO a FROM t; RETURN (SELECT count(*) FROM t WHERE n = ANY (a))
+            || a::text; END $$;
+        CREATE PROCEDURE doubled(INOUT a numeric[]) LANGUAGE plpgsql AS $$ BEGIN a := a || a; END $$""",
+    )
+    calls = ["SELECT gathered()", "SELECT changed(ARRAY[n, 1.50], n) FROM t ORDER BY id"]
+    assert_same(amounts, [*calls, *(f"CALL doubled('{{{it}}}')" for it in VALUES)])
+
+
+def test_a_basic_procedure_can_call_all_functions_of_the_port(pair):
+    body = """DECLARE x float8; BEGIN x := {}(60);
+        UPDATE t SET v = x + sind(v) WHERE id = k; DELETE FROM t WHERE id = 0; END"""
+    create = "CREATE PROCEDURE turn(k int) LANGUAGE plpgsql AS $$ " + body + " $$"
+    execute_in_both(pair, "CREATE TABLE t (id int PRIMARY KEY, v float8);\nINSERT INTO t VALUES (1, 30)")
+    assert outcome(pair[0], create.format("missing")) == "42883"
+    assert_same(pair, [create.format("cosd"), "CALL turn(1)", "SELECT * FROM t"])
+
+
 @pytest.mark.parametrize("declared", ["39,1", "3,4", "3,-1"])
 def test_iproto_declares_only_decimals(pg_cluster, declared):
     expect_error("INVALID_STATEMENT", pg_cluster[0].sql, f"CREATE TABLE refused (n DECIMAL({declared}))")

@@ -9,6 +9,7 @@ use super::tree::{Head, Node, Operator, Path, Predicate};
 use model::array::ELEMENTS_MAX;
 use model::jsonb::Jsonb;
 use model::{Code, Error, sqlstate};
+use postgres::values::Style;
 use std::cmp::Ordering;
 
 /// This many bytes of a string or a number that is compared or copied count as one more step.
@@ -86,6 +87,8 @@ pub struct Evaluation<'v> {
     variables: Option<&'v Jsonb<'v>>,
     /// The value of every variable that was not passed. Without it, such a variable is an error.
     pub missing_variable: Option<&'v Jsonb<'v>>,
+    /// The session, if its time zone may be used to compare dates and times.
+    pub session: Option<Style>,
     pub steps_left: usize,
     object_ids: Option<ObjectIds>,
     /// Each pair of `keyvalue` counts as a document.
@@ -100,6 +103,7 @@ impl<'v> Evaluation<'v> {
             document,
             variables,
             missing_variable: None,
+            session: None,
             steps_left: steps_max,
             object_ids: None,
             document_count,
@@ -326,7 +330,8 @@ impl<'v> Evaluation<'v> {
                 };
                 let pairs = left.iter().flat_map(|left| right.iter().map(move |right| (left, right)));
                 any_holds(self.is_lax(), pairs, |(left, right)| {
-                    self.spend(left.scalar_bytes() + right.scalar_bytes()).map(|()| test(left, *operator, right))
+                    self.spend(left.scalar_bytes() + right.scalar_bytes())?;
+                    test(left, *operator, right, self.session.as_ref()).map_err(|error| Stop::Fatal(Box::new(error)))
                 })
             }
             Predicate::LikeRegex(subject, pattern) => {
@@ -369,10 +374,19 @@ fn any_holds<T>(
 }
 
 /// Only scalars of one type can be compared. Null differs from everything else.
-fn test(left: &Item<'_>, operator: Operator, right: &Item<'_>) -> Option<bool> {
-    if operator == Operator::StartsWith {
-        return Some(left.as_string()?.starts_with(right.as_string()?));
-    }
+fn test(left: &Item<'_>, operator: Operator, right: &Item<'_>, session: Option<&Style>) -> model::Result<Option<bool>> {
+    Ok(match (left, operator, right) {
+        (_, Operator::StartsWith, _) => {
+            left.as_string().zip(right.as_string()).map(|(it, start)| it.starts_with(start))
+        }
+        (Item::Datetime(left), _, Item::Datetime(right)) => {
+            left.compare(**right, session)?.and_then(|order| holds(operator, order))
+        }
+        _ => test_values(left, operator, right),
+    })
+}
+
+fn test_values(left: &Item<'_>, operator: Operator, right: &Item<'_>) -> Option<bool> {
     let order = match (left.value(), right.value()) {
         (Some(Jsonb::Null), Some(Jsonb::Null)) => Ordering::Equal,
         (Some(Jsonb::Null), _) | (_, Some(Jsonb::Null)) => return Some(operator == Operator::NotEqual),
@@ -381,6 +395,10 @@ fn test(left: &Item<'_>, operator: Operator, right: &Item<'_>) -> Option<bool> {
         (Some(Jsonb::String(left)), Some(Jsonb::String(right))) => left.as_bytes().cmp(right.as_bytes()),
         _ => return None,
     };
+    holds(operator, order)
+}
+
+fn holds(operator: Operator, order: Ordering) -> Option<bool> {
     Some(match operator {
         Operator::Equal => order.is_eq(),
         Operator::NotEqual => order.is_ne(),

@@ -1,5 +1,6 @@
 //! The items that a path selects or computes. Parts of the document are not copied.
 
+use super::datetime::Datetime;
 use super::numbers::Groups;
 use model::Result;
 use model::json::write_string;
@@ -18,6 +19,7 @@ pub enum Item<'v> {
     /// A computed scalar.
     Scalar(Jsonb<'v>),
     Pair(Rc<Pair<'v>>),
+    Datetime(Rc<Datetime>),
 }
 
 /// An object that `keyvalue` has made of a member. Its keys are `Pair::KEYS`.
@@ -42,12 +44,12 @@ impl<'v> Item<'v> {
         Self::Scalar(Jsonb::String(Cow::Borrowed(text)))
     }
 
-    /// Returns None for a pair.
+    /// Returns None for a pair, a date or a time.
     pub fn value(&self) -> Option<&Jsonb<'v>> {
         match self {
             Self::Part(value) => Some(*value),
             Self::Scalar(value) => Some(value),
-            Self::Pair(_) => None,
+            Self::Pair(_) | Self::Datetime(_) => None,
         }
     }
 
@@ -60,7 +62,10 @@ impl<'v> Item<'v> {
     }
 
     pub fn type_name(&self) -> &'static str {
-        self.value().map_or("object", Jsonb::type_name)
+        match self {
+            Self::Datetime(datetime) => datetime.type_name(),
+            _ => self.value().map_or("object", Jsonb::type_name),
+        }
     }
 
     pub fn is_array(&self) -> bool {
@@ -122,6 +127,7 @@ impl<'v> Item<'v> {
         match self {
             Self::Part(value) => Ok(value.to_text()?),
             Self::Scalar(value) => Ok(value.to_text()?),
+            Self::Datetime(datetime) => Ok(format!("\"{}\"", datetime.to_text())),
             Self::Pair(pair) => {
                 let mut key = String::new();
                 write_string(pair.key, &mut key);

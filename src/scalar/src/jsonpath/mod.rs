@@ -3,6 +3,7 @@
 //! A short path can take exponential time, and a function cannot be cancelled. So each call counts its steps, and may
 //! take only as many as the size of its arguments allows.
 
+mod datetime;
 mod evaluate;
 mod items;
 mod numbers;

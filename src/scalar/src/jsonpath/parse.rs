@@ -14,7 +14,7 @@ use std::borrow::Cow;
 /// The maximum size of the compiled regular expressions of a path.
 const PATTERN_BYTES_MAX: usize = 16 << 20;
 
-/// Errors: `Syntax`; `WrongType` for an empty text; `LimitExceeded`; `Unsupported` for `datetime`; those of a pattern.
+/// Errors: `Syntax`; `WrongType` for an empty text; `LimitExceeded`; those of a pattern.
 pub fn parse(text: &str) -> Result<Path> {
     let mut tokens = tokenize(text)?;
     if tokens.is_empty() {
@@ -293,8 +293,11 @@ impl Parser {
             return Ok(Step::Key(word));
         }
         if word.eq_ignore_ascii_case("datetime") {
-            let error = Error::new(Code::Unsupported, "the method datetime of JSON paths is not supported");
-            return Err(error.with_hint("select the string, and CAST it in SQL"));
+            if self.take(")") {
+                return Ok(Step::Datetime(None));
+            }
+            let template = self.string()?;
+            return self.require(")").map(|()| Step::Datetime(Some(template)));
         }
         let method = Method::ALL.into_iter().find(|method| word.eq_ignore_ascii_case(method.name()));
         let method = method.ok_or_else(|| syntax_error(&format!("there is no method \"{word}\"")))?;

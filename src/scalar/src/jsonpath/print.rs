@@ -118,6 +118,11 @@ fn write_step(step: &Step, out: &mut String) {
         Step::Descendants(Levels { first, last }) if first == last => out.extend([".**{", &level(*first), "}"]),
         Step::Descendants(Levels { first, last }) => out.extend([".**{", &level(*first), " to ", &level(*last), "}"]),
         Step::Filter(condition) => write_between("?(", condition, ")", out),
+        Step::Datetime(template) => {
+            out.push_str(".datetime(");
+            template.iter().for_each(|template| write_string(template, out));
+            out.push(')');
+        }
         Step::Method(method) => out.extend([".", method.name(), "()"]),
     }
 }

@@ -3,6 +3,7 @@
 //! The search is depth first, so items and errors come in the order of the document. It keeps its own stack of tasks,
 //! and so the number of steps and the depth of the document do not add to the recursion.
 
+use super::datetime::{self, Datetime};
 use super::evaluate::{Evaluation, Found, Outcome, Scope, Stop, single_number};
 use super::items::{Item, Pair};
 use super::numbers;
@@ -194,6 +195,7 @@ impl<'v> Search<'_, 'v> {
                 }
             }
             Step::Method(method) => return self.method(*method, &task),
+            Step::Datetime(template) => return self.datetime(template.as_deref(), &task),
         }
         Ok(())
     }
@@ -232,6 +234,16 @@ impl<'v> Search<'_, 'v> {
         self.evaluation.spend(items.first().map_or(0, Item::scalar_bytes))?;
         let invalid = || Stop::item(INVALID_SUBSCRIPT, "a subscript in a JSON path is not a single INTEGER");
         single_number(&items).and_then(numbers::to_index).map(i64::from).ok_or_else(invalid)
+    }
+
+    fn datetime(&mut self, template: Option<&str>, task: &Task<'v>) -> Outcome<()> {
+        let no_string = || Stop::item(datetime::INVALID_ARGUMENT, "the method datetime applies only to a string");
+        let text = task.item.as_string().ok_or_else(no_string)?;
+        self.evaluation.spend(text.len() + template.map_or(0, str::len))?;
+        let template = template.map(datetime::parse_template).transpose().map_err(|it| Stop::Fatal(Box::new(it)))?;
+        let read = template.map_or_else(|| Datetime::read_iso(text), |template| Datetime::read(text, &template));
+        self.pass(task, Item::Datetime(Rc::new(read.map_err(|error| Stop::Item(Box::new(error)))?)));
+        Ok(())
     }
 
     fn method(&mut self, method: Method, task: &Task<'v>) -> Outcome<()> {
@@ -274,7 +286,7 @@ impl<'v> Search<'_, 'v> {
 /// Whether lax mode applies a step to the elements of an array, instead of the array.
 fn unwraps_arrays(step: &Step) -> bool {
     match step {
-        Step::Key(_) | Step::AnyKey | Step::Filter(_) => true,
+        Step::Key(_) | Step::AnyKey | Step::Filter(_) | Step::Datetime(_) => true,
         Step::AnyElement | Step::Elements(_) | Step::Descendants(_) => false,
         Step::Method(method) => !matches!(method, Method::Size | Method::Type),
     }

@@ -60,6 +60,8 @@ pub enum Step {
     Descendants(Levels),
     Filter(Node),
     Method(Method),
+    /// The method `datetime`, and its template.
+    Datetime(Option<String>),
 }
 
 pub struct Subscript {

@@ -70,7 +70,7 @@ impl ParsedTime {
         }
     }
 
-    fn invalid_format(&self, message: impl Into<String>) -> Error {
+    pub(super) fn invalid_format(&self, message: impl Into<String>) -> Error {
         self.rules.refine(invalid_value(message), sqlstate::INVALID_DATETIME_FORMAT)
     }
 

@@ -7,7 +7,7 @@
 use crate::templates::Rules;
 use crate::templates::fields::{DAYS, Field, MONTHS, Pattern, ROMAN_MONTHS, TimeTemplatePart};
 use crate::templates::parsed_time::{ParsedTime, TimeField, invalid_value};
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, sqlstate};
 
 struct Reader<'a> {
     rest: &'a str,
@@ -55,6 +55,30 @@ pub fn read_with(rules: Rules, text: &str, parts: &[TimeTemplatePart]) -> Result
                 }
             }
         }
+    }
+    Ok(reader.parsed)
+}
+
+/// Like `read`, by the rules of the SQL standard: the text has each part of the template, and nothing else.
+pub fn read_exactly(text: &str, parts: &[TimeTemplatePart]) -> Result<ParsedTime> {
+    let parsed = ParsedTime::new(Rules::Postgres);
+    let mut reader = Reader { rest: text, skipped: 0, last: ' ', is_exact: true, parsed };
+    for (at, part) in parts.iter().enumerate() {
+        match part {
+            _ if reader.rest.is_empty() => {
+                return Err(reader.parsed.invalid_format("the text ends before its template"));
+            }
+            TimeTemplatePart::Text(c, _) if reader.rest.starts_with(*c) => reader.skip_one(),
+            TimeTemplatePart::Text(c, _) => {
+                return Err(reader.parsed.invalid_format(format!("the text lacks the \"{c}\" of its template")));
+            }
+            TimeTemplatePart::Pattern(pattern) => reader
+                .pattern(pattern, ends_number(pattern, parts.get(at + 1)))
+                .map_err(|error| Rules::Postgres.refine(error, sqlstate::INVALID_DATETIME_FORMAT))?,
+        }
+    }
+    if !reader.rest.trim_ascii().is_empty() {
+        return Err(reader.parsed.invalid_format("the text goes on after its template"));
     }
     Ok(reader.parsed)
 }

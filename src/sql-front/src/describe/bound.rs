@@ -256,7 +256,10 @@ impl Describer<'_> {
         let is_exact = routine.rules.is_some_and(SqlRules::uses_binder);
         for (name, ty) in routine.output_columns() {
             let is_padded = matches!(ty.scalar(), ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, .. });
-            fields.push(Field { is_padded: is_padded && !(ty == PLAIN_NUMERIC && is_exact), ..field(&name, ty) });
+            fields.push(Field {
+                is_padded: is_padded && !(ty.scalar() == PLAIN_NUMERIC && is_exact),
+                ..field(&name, ty)
+            });
         }
         Ok(Some(fields).filter(|fields| !fields.is_empty()))
     }

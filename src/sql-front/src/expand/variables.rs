@@ -30,7 +30,7 @@ use crate::statement::Statement;
 use model::precision::rounded_digits;
 use model::routine::{Language, ParameterMode, Routine, RoutineKind};
 use model::rules::SqlRules;
-use model::{Error, Result};
+use model::{ColumnType, Error, Result};
 use sql_cluster::Schema;
 use sqlparser::ast::{Expr, Query};
 
@@ -77,7 +77,8 @@ pub(crate) fn bind_basic(routine: &Routine, body: &Body, schema: &dyn Schema) ->
     let mut lowering = BasicLowering { body, schema, language: routine.language, error: None, drops_rows: false };
     let Some((variables, steps)) = lowering.variables().zip(lowering.steps(&body.block.steps)) else { return Ok(None) };
     // A basic body would round such a variable. But no other body may drop the rows of a query.
-    let has_plain_numeric = variables.iter().any(|variable| variable.ty == PLAIN_NUMERIC);
+    let has_plain_numeric =
+        variables.iter().any(|variable| matches!(variable.ty.scalar(), PLAIN_NUMERIC | ColumnType::NUMERIC));
     if has_plain_numeric && routine.rules.is_some_and(SqlRules::has_wide_numbers) && !lowering.drops_rows {
         return Ok(None);
     }

@@ -26,7 +26,7 @@ use crate::body::basic::{Body, Step};
 use crate::expand::variables::bind_basic;
 use crate::parse::body::parse_body;
 use crate::parse::name_scope::may_name_catalog_namesake;
-use crate::plain_numeric::PLAIN_NUMERIC;
+use crate::plain_numeric::with_all_digits;
 use crate::program::AllowedSteps;
 use crate::statement::Statement;
 use compiled::CompiledBody;
@@ -86,6 +86,13 @@ impl Procedure {
                 None
             }
             Err(error) if error.code == Code::Unsupported => None,
+            // A script lacks the functions that only the binder has.
+            Err(error)
+                if error.sqlstate() == sqlstate::UNDEFINED_FUNCTION
+                    && routine.rules.is_some_and(SqlRules::uses_binder) =>
+            {
+                None
+            }
             result => Some(result?),
         };
         let writes_in_steps = transaction.is_none() && counts.writes > 0 && !is_single;
@@ -96,7 +103,7 @@ impl Procedure {
     /// The type in which an argument or a result of a declared type is passed between a CALL and the body.
     pub(crate) fn passed_type(&self, declared: ColumnType, schema: &dyn Schema) -> ColumnType {
         let is_exact = self.basic.is_none() && self.routine.rules.is_some_and(SqlRules::uses_binder);
-        if declared == PLAIN_NUMERIC && is_exact && schema.uses_binder() { ColumnType::NUMERIC } else { declared }
+        if is_exact && schema.uses_binder() { with_all_digits(declared) } else { declared }
     }
 
     /// A routine that only the interpreter can run.

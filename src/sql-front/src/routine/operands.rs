@@ -81,7 +81,6 @@ pub(crate) fn stored_type(ty: &Type) -> Option<ColumnType> {
     match ty {
         Type::Array(element) => match stored_type(element)? {
             ColumnType::Char { .. } => None,
-            EXACT_NUMERIC => Some(PLAIN_NUMERIC.array()),
             other => Some(other.array()),
         },
         Type::Base(Base::NUMERIC, _) => Some(EXACT_NUMERIC),

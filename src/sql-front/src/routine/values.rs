@@ -6,6 +6,7 @@ use crate::body::datum::{EXACT_NUMERIC, Field, Record, RowType, Scalar, plain_ty
 use crate::body::raise::display_text;
 use crate::dml::SourceCasts;
 use crate::plain_numeric::{PADDED_SCALE, PLAIN_NUMERIC};
+use crate::routine::operands::as_operand;
 use crate::routine::unpadded;
 use crate::statement::DeclaredType;
 use model::array::ELEMENTS_MAX;
@@ -17,6 +18,7 @@ use scalar::Numeric;
 use scalar::call::IntoValue;
 use scalar::numeric::Rounding;
 use sql_cluster::result::{ResultType, RowSet};
+use std::borrow::Cow;
 use zones::TimeZone;
 
 /// The largest scale of a NUMERIC without a precision. The product of two such values still has a type.
@@ -103,6 +105,9 @@ pub(crate) fn narrowed(source: Scalar) -> Result<Scalar> {
 /// Like `narrowed`, without rounding more than an assignment to this type does.
 fn narrowed_for(source: Scalar, to: &DeclaredType) -> Result<Scalar> {
     let text = match source.value {
+        value if to.ty.has_wide_numbers() && source.ty == PLAIN_NUMERIC.array() => {
+            return Ok(Scalar { value: as_operand(Cow::Owned(value), source.ty)?.into_owned(), ty: to.ty });
+        }
         _ if to.ty.has_wide_numbers() || source.ty.element().is_some() => return Ok(source),
         _ if !source.ty.has_wide_numbers() || is_exact(to) => return narrowed(source),
         Value::Text(text) => text,

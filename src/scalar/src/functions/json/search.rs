@@ -2,6 +2,7 @@
 
 use super::build::check_depth;
 use super::{add_operator, strings};
+use crate::Operation;
 use crate::call::{Argument, Body, Call, body};
 use crate::errors::check_allocation;
 use crate::functions::arrays::Array;
@@ -9,6 +10,7 @@ use crate::jsonpath::{Evaluation, Evaluator, Form, Item};
 use crate::table::Table;
 use model::jsonb::Jsonb;
 use model::{Result, Value};
+use postgres::values::Style;
 
 pub(super) fn register(table: &mut Table) {
     let exists: Body = body!(|query: Query| query.run(|it| it.selects_any(query.is_silent))?);
@@ -35,7 +37,7 @@ pub(super) fn register(table: &mut Table) {
     let parameters = "target jsonb, path jsonpath, vars jsonb = {}, silent bool = false";
     for (name, result, body) in path_functions {
         table.function(&format!("jsonb_path_{name}({parameters}) -> {result}"), body);
-        // These differ only for the method `datetime`, which the parser of paths refuses.
+        // These can compare a date or a time that has an offset with one that has none.
         table.function(&format!("jsonb_path_{name}_tz({parameters}) -> {result}"), body).stable();
     }
 }
@@ -58,6 +60,8 @@ struct Query<'a> {
     /// None for an operator, which takes every variable as null.
     variables: Option<&'a str>,
     is_silent: bool,
+    /// None unless the function may use the session's time zone.
+    session: Option<&'a Style>,
 }
 
 impl<'a> Argument<'a> for Query<'a> {
@@ -67,6 +71,8 @@ impl<'a> Argument<'a> for Query<'a> {
             path: Argument::take(call, position)?,
             variables: Argument::take(call, position)?,
             is_silent: <Option<bool> as Argument>::take(call, position)?.unwrap_or(true),
+            session: matches!(&call.node.operation, Operation::Call(it) if it.signature.name.ends_with("_tz"))
+                .then_some(call.style),
         })
     }
 }
@@ -76,6 +82,7 @@ impl Query<'_> {
         let form = if self.variables.is_some() { Form::Function } else { Form::Operator };
         let read = |evaluation: &mut Evaluation<'_>| {
             evaluation.missing_variable = (form == Form::Operator).then_some(&Jsonb::Null);
+            evaluation.session = self.session.cloned();
             read(evaluation)
         };
         let (result, _) = Evaluator::new(form).run(self.document, self.path, self.variables.unwrap_or("{}"), read)?;

@@ -87,11 +87,14 @@ fn parse_routine(
         }
         Language::Lua => return Err(Error::internal("a Lua body was passed to the SQL parser")),
     };
-    if routine.rules.is_some_and(|rules| !rules.has_jsonb()) {
-        for variable in &mut parser.variables {
-            if let VariableType::Scalar(declared) = &mut variable.ty {
-                declared.ty = declared.ty.with_jsonb_as_json();
-            }
+    for variable in &mut parser.variables {
+        let (VariableType::Scalar(declared), Some(rules)) = (&mut variable.ty, routine.rules) else { continue };
+        if !rules.has_jsonb() {
+            declared.ty = declared.ty.with_jsonb_as_json();
+        }
+        // A scalar variable needs no other type: it has that of its current value.
+        if rules.has_wide_numbers() && declared.ty == PLAIN_NUMERIC.array() {
+            (declared.ty, declared.spelling) = (ColumnType::NUMERIC.array(), None);
         }
     }
     Ok(parser.finish(block))

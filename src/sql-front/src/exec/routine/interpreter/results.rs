@@ -213,6 +213,7 @@ impl Interpreter<'_> {
             {
                 return Ok(scalar.value);
             }
+            _ if ty == PLAIN_NUMERIC.array() && self.has_exact_numbers() => plain_type(ColumnType::NUMERIC.array()),
             _ => unconstrained_type(ty),
         };
         let Scalar { value, ty } = self.assigned_scalar(scalar, &declared)?;

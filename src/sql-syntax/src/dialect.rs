@@ -1,7 +1,7 @@
 //! The SQL dialect: the parser's PostgreSQL dialect, except that `?` is read as a parameter. `operators` takes it
 //! for an operator where it follows an operand.
 
-use crate::{operators, set_subquery, string_prefixes, variadic};
+use crate::{convert_call, operators, set_subquery, string_prefixes, variadic};
 use sqlparser::ast::{DataType, Expr};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS, RESERVED_FOR_TABLE_ALIAS};
@@ -229,6 +229,7 @@ impl Dialect for PicodataDialect {
         } else {
             set_subquery::parse(parser)
                 .or_else(|| variadic::parse(parser))
+                .or_else(|| convert_call::parse(parser))
                 .or_else(|| super::array_assignment::parse(parser))
                 .or_else(|| operators::parse_prefix_operator(parser))
         }

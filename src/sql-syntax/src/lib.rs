@@ -5,6 +5,7 @@ pub mod array_rows;
 pub mod balance;
 pub mod call;
 pub mod collation;
+mod convert_call;
 pub mod dialect;
 pub mod extension_calls;
 pub mod functions;

@@ -14,7 +14,7 @@ WRONG = [INTERNAL, OTHER_VALUE, ACCEPTED]
 KNOWN_ENTRIES = {
     # PostgreSQL has it in its grammar.
     "grouping(any): not in PostgreSQL",
-    # Hypothetical-set aggregates.
+    # The binder computes hypothetical-set aggregates from counts.
     *(f"{name}(any): missing" for name in ["cume_dist", "dense_rank", "percent_rank", "rank"]),
     # PostgreSQL compares these as arrays.
     *(f"{name}(int2vector,int2vector): not in PostgreSQL" for name in ["=", "<>"]),

@@ -52,6 +52,7 @@ ACCEPTED_ON_PORT = (
     "ALTER TABLE login ADD CHECK (CASE WHEN name ~ 'x' THEN INTERVAL",
     "ALTER TABLE pair ADD CHECK (strpos(a, b) + strpos(b, a)",
     "SELECT glued(DISTINCT name) OVER () FROM marks",
+    "SELECT rank(4) WITHIN GROUP",
 )
 # The port computes long values row by row, so only its limit on memory applies to them.
 LIMITS_OF_COLUMNS = re.compile("MiB at once|more than 64 MiB")

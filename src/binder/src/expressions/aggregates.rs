@@ -4,6 +4,7 @@
 //! the outer query that has one row.
 
 use super::calls::{argument_list, check_plain_call};
+use super::hypothetical_sets::is_hypothetical_set;
 use super::reads_any;
 use crate::errors::{WINDOWING_ERROR, invalid, malformed, refuse_present, unsupported};
 use crate::overloads::syntax_entry;
@@ -35,6 +36,9 @@ fn argument_clauses(function: &ast::Function) -> Result<(bool, &[ast::OrderByExp
 
 impl<'a> Binder<'a> {
     pub(super) fn aggregate_or_window(&mut self, name: &str, function: &'a ast::Function) -> Result<Expr> {
+        if is_hypothetical_set(name, function) {
+            return self.in_arguments(function, |binder| binder.hypothetical_set(name, function));
+        }
         let start = self.references.len();
         let (call, ty) = self.in_arguments(function, |binder| binder.aggregate_call(name, function))?;
         self.take_out(name, function, call, ty, start)
@@ -97,13 +101,13 @@ impl<'a> Binder<'a> {
         result
     }
 
-    fn filter_of(&mut self, function: &'a ast::Function) -> Result<Option<Expr>> {
+    pub(super) fn filter_of(&mut self, function: &'a ast::Function) -> Result<Option<Expr>> {
         let bind = |condition| self.in_clause(Clause::Plain("FILTER"), |binder| binder.condition(condition, "FILTER"));
         function.filter.as_deref().map(bind).transpose()
     }
 
     /// Returns the column of a call's result. `start` is the position in `references` at which the call began.
-    fn take_out(
+    pub(super) fn take_out(
         &mut self,
         name: &str,
         function: &'a ast::Function,

@@ -235,7 +235,7 @@ impl<'a> Binder<'a> {
         Ok(connect(Operation::Or, tests).negated_if(is_negated))
     }
 
-    fn are_distinct(&mut self, pair: [Expr; 2]) -> Result<Expr> {
+    pub(super) fn are_distinct(&mut self, pair: [Expr; 2]) -> Result<Expr> {
         let is_bare_null = |expr: &Expr| expr.ty.is_unknown() && expr.as_constant() == Some(&Value::Null);
         match pair {
             // This also works for a type without equality.

@@ -7,6 +7,7 @@ mod catalog_calls;
 mod comparisons;
 mod conditionals;
 mod containers;
+mod hypothetical_sets;
 mod keyword_calls;
 mod lenient;
 mod literals;

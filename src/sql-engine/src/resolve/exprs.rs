@@ -289,6 +289,10 @@ impl NameVisitor<'_, '_> {
         } else if is_aggregate {
             return Ok(());
         } else if is_in_group && functions::is_window_function(&name) {
+            // The binder checks the query of a view after this has resolved its names.
+            if self.resolver.schema.uses_binder() {
+                return Ok(());
+            }
             return Err(Error::new(Code::Unsupported, format!("{name} with WITHIN GROUP is not supported")));
         } else if is_distinct || is_ordered || is_in_group || (function.filter.is_some() && !is_window) {
             "is not an aggregate and does not accept DISTINCT, FILTER or ORDER BY"

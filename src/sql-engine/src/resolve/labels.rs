@@ -45,6 +45,7 @@ fn derive_name(expr: &Expr) -> Option<(String, NameStrength)> {
             return Some(prefer_inner(derive_name(inner), &type_name(data_type)));
         }
         Expr::TypedString(typed) => return Some((type_name(&typed.data_type), NameStrength::Weak)),
+        Expr::IsNormalized { negated: false, .. } => return Some(("is_normalized".to_owned(), NameStrength::Strong)),
         Expr::Interval(_) => return Some(("interval".to_owned(), NameStrength::Weak)),
         Expr::Case { else_result, .. } => {
             return Some(prefer_inner(else_result.as_deref().and_then(derive_name), "case"));

@@ -317,6 +317,7 @@ impl QueryRewriter<'_> {
                 let message = "GROUPING SETS with only empty sets are not supported";
                 return Err(Error::new(Code::Unsupported, message));
             }
+            Expr::IsNormalized { .. } => return Err(Error::new(Code::Unsupported, "IS NORMALIZED is not supported")),
             Expr::Function(function) => self.compose_or_rewrite_call(function)?,
             Expr::Cast { .. } | Expr::TypedString(_) => self.cast_named(expr),
             Expr::Nested(inner) if is_arithmetic(inner) => {

@@ -169,7 +169,6 @@ fn reject_foreign_expression(expr: &Expr) -> Result<()> {
         Expr::Convert { .. } => refuse(true, "CONVERT").map_err(|error| error.with_hint("use CAST or convert_to")),
         Expr::MemberOf(_) => refuse(true, "MEMBER OF"),
         Expr::InUnnest { .. } => refuse(true, "IN UNNEST"),
-        Expr::IsNormalized { .. } => refuse(true, "IS NORMALIZED"),
         Expr::Prefixed { .. } => {
             refuse(part_and_value(expr).is_none() && variadic_array(expr).is_none(), "a character set before a string")
         }

@@ -146,7 +146,7 @@ pub struct Parameter {
     /// A parameter without a name is stored under its placeholder, such as `$1`.
     pub name: String,
     pub ty: ColumnType,
-    /// The value used when a call omits the argument.
+    /// The value used when a call omits the argument. See also `Routine::has_exact_defaults`.
     pub default: Option<Value>,
     /// The SQL text of a default that is computed for each call, in place of `default`. Since format 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -254,6 +254,16 @@ impl Language {
 }
 
 impl Routine {
+    /// Whether an argument or a result of the type CHAR has the spaces at its end that it was given, and no others.
+    pub fn keeps_padding(&self) -> bool {
+        self.kind == RoutineKind::Function && self.rules.is_some_and(SqlRules::has_wide_numbers)
+    }
+
+    /// Whether a constant default of a NUMERIC has its own digits, and not those of `Parameter::ty`.
+    pub fn has_exact_defaults(&self) -> bool {
+        self.rules.is_some_and(SqlRules::has_wide_numbers)
+    }
+
     /// The name by which SQL calls the routine, and which overloaded routines share.
     pub fn sql_name(&self) -> &str {
         self.overloads.as_deref().unwrap_or(&self.name)

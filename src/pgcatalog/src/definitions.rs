@@ -167,10 +167,12 @@ pub fn type_without_modifier(ty: ColumnType) -> Type {
     Type::of_column(ty).0
 }
 
-pub fn parameter_default(catalog: &Catalog, parameter: &Parameter) -> Option<String> {
-    let constant = |value: &Value| match parameter.row_type {
-        Some(_) => value.to_string(),
-        None => catalog.stored_default_text(value, type_without_modifier(parameter.ty)),
+pub fn parameter_default(catalog: &Catalog, routine: &Routine, parameter: &Parameter) -> Option<String> {
+    let ty = type_without_modifier(parameter.ty);
+    let constant = |value: &Value| match value {
+        _ if parameter.row_type.is_some() => value.to_string(),
+        Value::Decimal(_) if routine.has_exact_defaults() => constant_text(value, ty),
+        _ => catalog.stored_default_text(value, ty),
     };
     let computed = || parameter.default_expression.as_deref().map(|text| catalog.sql.print_parameter_default(text));
     parameter.default.as_ref().map(constant).or_else(computed)
@@ -181,7 +183,7 @@ pub fn parameters_text(catalog: &Catalog, routine: &Routine, defaults: Defaults)
         let shows_mode = routine.kind == RoutineKind::Procedure || parameter.mode != ParameterMode::In;
         let mode = if shows_mode { format!("{} ", parameter.mode.keyword()) } else { String::new() };
         let name = if parameter.is_named() { identifier(&parameter.name) + " " } else { String::new() };
-        let default = parameter_default(catalog, parameter)
+        let default = parameter_default(catalog, routine, parameter)
             .filter(|_| defaults == Defaults::Shown)
             .map(|value| format!(" DEFAULT {value}"));
         let ty = match &parameter.row_type {

@@ -31,9 +31,9 @@
 //! | `trigger_call` | the inputs of a call of a trigger |
 //! | `result_shape` | the columns that a function returns |
 //! | `names` | looks up tables and columns |
-//! | `plain_numeric` | how tables and queries hold a NUMERIC without a precision |
 //! | `params` | substitutes parameters |
 //! | `queries`, `cache` | the trait `QueryEngine`; the cache of statements |
+//! | `plain_numeric` | how tables and queries hold a NUMERIC without a precision |
 
 mod body;
 pub mod cache;

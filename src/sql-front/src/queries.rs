@@ -2,6 +2,7 @@
 //!
 //! The engine implements this; tests of the front implement it with canned rows.
 
+use crate::plain_numeric::with_all_digits;
 use async_trait::async_trait;
 use model::{ColumnType, ExecutorChoice, Result, Value};
 use postgres::types::{Field, Type};
@@ -41,6 +42,12 @@ pub trait RowStream: Send {
     /// For each column, the table column type that can store its values; None where there is none.
     fn stored_types(&self) -> Vec<Option<ColumnType>> {
         self.columns().iter().map(|column| ColumnType::from_name(column.ty.name())).collect()
+    }
+
+    /// Like `stored_types`, for values that another query is going to read. A cast to these types rounds none.
+    fn exact_types(&self) -> Vec<Option<ColumnType>> {
+        let types = self.stored_types().into_iter().zip(self.columns());
+        types.map(|(ty, column)| if column.ty.is_padded() { ty } else { ty.map(with_all_digits) }).collect()
     }
 
     /// Appends the next batch of rows to `out`, each as a MessagePack array in the client format. Returns the number of

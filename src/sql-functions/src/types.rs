@@ -189,7 +189,7 @@ pub fn result_type(field: &Field) -> ResultType {
         DataType::Float16 | DataType::Float32 => ResultType::Real,
         DataType::Float64 => ResultType::Double,
         DataType::Decimal128(..) | DataType::Decimal256(..) | DataType::Decimal32(..) | DataType::Decimal64(..) => {
-            ResultType::Decimal
+            ResultType::Decimal { is_padded: true }
         }
         DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => {
             ResultType::Varbinary

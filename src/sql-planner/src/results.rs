@@ -10,7 +10,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr as df;
 use model::ColumnType;
 use scalar::{Base, Expr, Operation, Type, object_names};
-use sql_cluster::result::ResultColumn;
+use sql_cluster::result::{ResultColumn, ResultType};
 use sql_functions::types::{ENCODED_MARK, POSTGRES_TYPE_MARK, TYPE_MARK, type_text};
 use std::collections::BTreeMap;
 
@@ -54,8 +54,11 @@ fn column_type(ty: &Type) -> ColumnType {
 }
 
 pub fn columns(bound: &BoundQuery) -> Vec<ResultColumn> {
-    let outputs = bound.query.outputs.iter();
-    outputs.map(|it| ResultColumn { name: it.name.clone(), ty: column_type(&it.value.ty).into() }).collect()
+    let result_type = |ty: &Type| match ResultType::from(column_type(ty)) {
+        ResultType::Text if ty.base() == Base::BPCHAR => ResultType::ANY_CHAR,
+        other => other.without_padding(),
+    };
+    bound.query.outputs.iter().map(|it| ResultColumn { name: it.name.clone(), ty: result_type(&it.value.ty) }).collect()
 }
 
 impl Planner<'_> {

@@ -322,7 +322,7 @@ fn parameters(catalog: &Catalog, rows: &mut Rows) {
         let given = routine.parameters.iter().map(|parameter| {
             let name = parameter.is_named().then_some(&parameter.name);
             let mode = if parameter.mode == ParameterMode::Variadic { "IN" } else { parameter.mode.keyword() };
-            (mode, name, parameter.ty, definitions::parameter_default(catalog, parameter))
+            (mode, name, parameter.ty, definitions::parameter_default(catalog, routine, parameter))
         });
         let returned = routine.table_columns().iter().map(|(name, ty)| ("OUT", Some(name), *ty, None));
         for ((mode, name, ty, default), number) in given.chain(returned).zip(1_i32..) {

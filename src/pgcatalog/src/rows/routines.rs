@@ -27,7 +27,7 @@ pub fn fill_pg_proc(catalog: &Catalog, rows: &mut Rows) {
         let names: Vec<String> =
             parameters.iter().map(name).chain(columns.iter().map(|(name, _)| name.clone())).collect();
         let defaults: Vec<String> =
-            parameters.iter().filter_map(|it| definitions::parameter_default(catalog, it)).collect();
+            parameters.iter().filter_map(|it| definitions::parameter_default(catalog, routine, it)).collect();
         row!(rows,
             oid: *oid, proname: catalog.bare_name(routine.sql_name()),
             pronamespace: catalog.namespace_of(&routine.name), proacl: catalog.acl(&object),

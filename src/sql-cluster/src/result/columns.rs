@@ -1,8 +1,9 @@
 //! The names and types of a result's columns.
 
 use super::encode;
-use model::ColumnType;
 use model::enums::EnumType;
+use model::types::TypeSpelling;
+use model::{Column, ColumnType};
 use postgres::types::{Field, Type};
 use std::fmt;
 use std::ops::Deref;
@@ -20,9 +21,12 @@ pub enum ResultType {
     Unsigned,
     Real,
     Double,
-    Decimal,
+    Decimal {
+        /// Whether zeros at the end of a value may be padding, and not digits that PostgreSQL would show.
+        is_padded: bool,
+    },
     Text,
-    /// Its values are padded to the length. Clients of IPROTO know it as `text`.
+    /// Its values are padded to the length, or each to its own if that is 0. Clients of IPROTO know it as `text`.
     Char {
         length: u32,
     },
@@ -46,6 +50,9 @@ pub enum ResultType {
 }
 
 impl ResultType {
+    /// That of an expression such as `coalesce(a, b)` of two lengths.
+    pub const ANY_CHAR: Self = Self::Char { length: 0 };
+
     /// The name that clients see.
     pub fn name(self) -> &'static str {
         match self {
@@ -56,7 +63,7 @@ impl ResultType {
             Self::Unsigned => "unsigned",
             Self::Real => "real",
             Self::Double => "double",
-            Self::Decimal => "decimal",
+            Self::Decimal { .. } => "decimal",
             Self::Text | Self::Char { .. } | Self::Enum(_) => "text",
             Self::Varbinary => "varbinary",
             Self::Uuid => "uuid",
@@ -69,6 +76,23 @@ impl ResultType {
             Self::Inet => "inet",
             Self::Bit => "varbit",
             Self::Array(_) => "array",
+        }
+    }
+
+    /// The same type, for values that have the scales which PostgreSQL gives them.
+    pub fn without_padding(self) -> Self {
+        match self {
+            _ if !self.is_padded() => self,
+            Self::Array(_) => Self::Array(Some(ColumnType::NUMERIC.array())),
+            _ => Self::Decimal { is_padded: false },
+        }
+    }
+
+    /// Whether the zeros at the end of a number, also in an array, may be padding.
+    pub fn is_padded(self) -> bool {
+        match self {
+            Self::Array(Some(ty)) => ty.scalar() == ColumnType::NUMERIC.with_numeric_as_decimal(),
+            other => other == Self::Decimal { is_padded: true },
         }
     }
 
@@ -93,7 +117,8 @@ impl From<ColumnType> for ResultType {
             ColumnType::BigInt | ColumnType::Unsigned => Self::BigInt,
             ColumnType::Real => Self::Real,
             ColumnType::Double => Self::Double,
-            ColumnType::Decimal { .. } | ColumnType::Numeric { .. } => Self::Decimal,
+            ColumnType::Decimal { .. } => Self::Decimal { is_padded: true },
+            ColumnType::Numeric { .. } => Self::Decimal { is_padded: false },
             ColumnType::Char { length } => Self::Char { length },
             ColumnType::Varchar { .. } | ColumnType::Text => Self::Text,
             ColumnType::Varbinary => Self::Varbinary,
@@ -128,6 +153,14 @@ impl fmt::Display for ResultType {
 pub struct ResultColumn {
     pub name: String,
     pub ty: ResultType,
+}
+
+impl ResultColumn {
+    /// For the values of a table's column as they are stored.
+    pub fn stored(name: String, column: &Column) -> Self {
+        let ty = ResultType::from(column.ty);
+        Self { name, ty: if column.spelling == Some(TypeSpelling::Numeric) { ty } else { ty.without_padding() } }
+    }
 }
 
 /// The columns of a result. Clones share them, so a cached plan gives them to each of its results without a copy.

@@ -26,7 +26,7 @@ use crate::run::spill::{ResultFile, SpillFolder};
 use crate::run::{fragment, lookups, provider, read_views, spill, split_batches, unions};
 use crate::session::{Purpose, Session};
 use crate::{distribution, explain, lowering};
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{Schema as ArrowSchema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::utils::memory::RecordBatchMemoryCounter;
 use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryConsumer, MemoryPool, MemoryReservation};
@@ -38,7 +38,7 @@ use futures::{FutureExt, StreamExt};
 use model::budget::Budget;
 use model::{Code, Error, Result, Table, TableId, Value};
 use postgres::types::{Field, Type};
-use sql_cluster::result::ResultColumn;
+use sql_cluster::result::{ResultColumn, ResultType};
 use sql_cluster::stop::StopFlag;
 use sql_cluster::{DataReader, FragmentFrames, FunctionCaller, Schema};
 use sql_functions::errors::{from_datafusion_error, is_memory_limit};
@@ -333,7 +333,7 @@ impl Engine {
             return Err(light::planner::unsupported("a part of it must be computed once and read several times"));
         }
         let plan = self.session.coerce_types(plan)?;
-        let columns = result_columns(outputs, plan.schema().as_arrow());
+        let columns = result_columns(outputs, [plan.schema().as_arrow(); 2], &**schema);
         Ok((plan, columns))
     }
 
@@ -489,7 +489,7 @@ impl Engine {
         let logical = self.run_first_parts(running, logical, input.caller).await?;
         let (rows, plan) = self.execute(running, &logical, running.limits.rows_max).await?;
         let schema = types::with_type_marks_of(&declared, &plan.schema());
-        let columns = result_columns(outputs, &schema);
+        let columns = result_columns(outputs, [&declared, &schema], &*running.site.schema);
         Ok((
             QueryOutput { columns, schema, batches: rows.batches, _reservation: Some(Arc::new(rows.reservation)) },
             plan,
@@ -727,9 +727,19 @@ pub fn too_many_result_rows(rows_max: usize) -> Error {
         .with_hint("add LIMIT, or raise the limit on rows")
 }
 
-fn result_columns(outputs: Vec<Output>, schema: &datafusion::arrow::datatypes::Schema) -> Vec<ResultColumn> {
-    let columns = outputs.into_iter().zip(schema.fields());
-    columns.map(|(output, field)| ResultColumn { name: output.name, ty: types::result_type(field) }).collect()
+/// `declared` is the schema before optimization, which has all marks of the binder.
+fn result_columns(
+    outputs: Vec<Output>,
+    [declared, result]: [&ArrowSchema; 2],
+    schema: &dyn Schema,
+) -> Vec<ResultColumn> {
+    let types =
+        declared.fields().iter().zip(result.fields()).map(|(declared, field)| match types::result_type(field) {
+            ty if !schema.uses_binder() => ty,
+            ResultType::Text if types::postgres_type(declared) == Type::BPCHAR => ResultType::ANY_CHAR,
+            ty => ty.without_padding(),
+        });
+    outputs.into_iter().zip(types).map(|(output, ty)| ResultColumn { name: output.name, ty }).collect()
 }
 
 /// Stops `work` when it exceeds the query's budget, and turns a panic into an error.

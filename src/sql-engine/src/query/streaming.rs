@@ -60,7 +60,8 @@ impl Engine {
         loop {
             let plan = self.executable_plan(running, &logical, options).await?;
             let schema = types::with_type_marks_of(&declared, &plan.schema());
-            let columns = result_columns(outputs.clone(), &schema).into_iter().collect();
+            let columns =
+                result_columns(outputs.clone(), [&declared, &schema], &*running.site.schema).into_iter().collect();
             match self.send_rows(running, plan, &schema, columns, rows_max, sink).await {
                 Err(error) if !sink.has_rows() => options = running.fall_back(error, &logical, options)?,
                 Err(error) => return Err(error),

@@ -10,6 +10,9 @@ use std::sync::Arc;
 /// `values::narrowed` converts it for the places that the binder does not plan.
 pub const EXACT_NUMERIC: ColumnType = ColumnType::NUMERIC;
 
+/// The declared type of a CHAR that keeps the length of each value, and the type of such a value that is NULL or empty.
+pub const ANY_CHAR: ColumnType = ColumnType::Char { length: 0 };
+
 #[derive(Clone, Debug)]
 pub enum Datum {
     Scalar(Scalar),

@@ -149,7 +149,7 @@ impl KeyedSelect {
         if let Some(row) = &found {
             Value::Array(columns.iter().map(|(_, at)| row[*at].clone()).collect()).write_result(&mut rows);
         }
-        let columns = columns.into_iter().map(|(name, at)| ResultColumn { name, ty: table.columns[at].ty.into() });
+        let columns = columns.into_iter().map(|(name, at)| ResultColumn::stored(name, &table.columns[at]));
         Ok(RowSet { columns: columns.collect(), rows, count: found.is_some().into() })
     }
 }

@@ -122,7 +122,7 @@ impl DmlExecution<'_> {
         views::expand(&mut query, &*schema)?;
         nextval::stub_nextval(&mut query, &*schema)?;
         let query = if schema.uses_binder() { views::with_limit_zero(&query)? } else { query };
-        let types = self.engine.query(self.cluster, self.request(query)).await?.stored_types();
+        let types = self.engine.query(self.cluster, self.request(query)).await?.exact_types();
         let typed = extra.iter().zip(types).map(|(column, ty)| match ty {
             Some(ty) => Ok((column.clone(), ty)),
             None => {

@@ -1,6 +1,7 @@
 //! Turns rows in memory into a relation that the engine can query: a VALUES list cast to the table's column types.
 
 use crate::parse::template::parse_query_template;
+use crate::plain_numeric::without_padding;
 use model::types::TypeSpelling;
 use model::{Column, ColumnType, Error, Result, Table, Value};
 use postgres::types::Type;
@@ -99,10 +100,8 @@ pub(crate) fn declared_sql_type(column: &Column) -> String {
 /// A scan removes the zeros with which a NUMERIC without a precision is stored.
 pub(crate) fn as_scanned<'v>(value: &'v Value, column: &Column) -> Cow<'v, Value> {
     match value {
-        _ if !matches!(column.spelling, Some(TypeSpelling::Numeric)) => Cow::Borrowed(value),
-        Value::Decimal(decimal) => Cow::Owned(Value::Decimal(decimal.normalized())),
-        Value::Array(items) => {
-            Cow::Owned(Value::Array(items.iter().map(|item| as_scanned(item, column).into_owned()).collect()))
+        Value::Decimal(_) | Value::Array(_) if column.spelling == Some(TypeSpelling::Numeric) => {
+            Cow::Owned(without_padding(value))
         }
         _ => Cow::Borrowed(value),
     }

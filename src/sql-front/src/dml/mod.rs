@@ -60,6 +60,7 @@ pub(super) use row_by_row::{LateInputs, RowByRow};
 pub(super) use select::{TargetRowsQuery, keep_first_of_each, query_of};
 pub(super) use whole_rows::{ConflictAction, EvaluatedInsert, LockedRows, TargetRow, change_between};
 
+use crate::body::datum::ANY_CHAR;
 use crate::cache::StatementCache;
 use crate::expand::{nextval, views};
 use crate::program::variable_of_placeholder;
@@ -68,7 +69,7 @@ use crate::statement::Statement;
 pub(crate) use crud::change::{coerce_to_column, null_violation};
 use model::{Code, ColumnType, Error, ExecutorChoice, Result, Table, Value, text};
 use postgres::datetime::is_date_or_time;
-use sql_cluster::result::{ResultColumn, RowSet};
+use sql_cluster::result::{ResultColumn, ResultType, RowSet};
 use sql_cluster::stop::StopFlag;
 use sql_cluster::{Cluster, FunctionCaller, RowChange, Schema};
 use sql_syntax::literal;
@@ -239,7 +240,10 @@ impl DmlExecution<'_> {
             return Err(wrong_width_error(found, targets.len()));
         }
         let (columns, mut rows) = (stream.columns().to_vec(), Vec::new());
-        let (sources, uses_binder) = (stream.stored_types(), self.cluster.schema().uses_binder());
+        let source =
+            |(column, ty): (&ResultColumn, _)| if column.ty == ResultType::ANY_CHAR { Some(ANY_CHAR) } else { ty };
+        let sources: Vec<_> = columns.iter().zip(stream.stored_types()).map(source).collect();
+        let uses_binder = self.cluster.schema().uses_binder();
         let casts = SourceCasts::of_query(&sources, targets, &*self.cluster.schema());
         while let Some(mut batch) = stream.next_values().await? {
             if uses_binder {

@@ -162,9 +162,7 @@ impl Returning {
     /// The metadata of a plain output column; None for a computed one.
     fn plain_column(&self, output: &Output) -> Option<ResultColumn> {
         match output {
-            Output::Column { at, name } => {
-                Some(ResultColumn { name: name.clone(), ty: self.table.columns[*at].ty.into() })
-            }
+            Output::Column { at, name } => Some(ResultColumn::stored(name.clone(), &self.table.columns[*at])),
             Output::Computed(_) => None,
         }
     }

@@ -8,6 +8,7 @@ use super::Execution;
 use super::row_arrays::RowArrays;
 use crate::dml::{PendingWrites, Retries, RowCheck};
 use crate::expand::views::for_binder::reads_view_that;
+use crate::plain_numeric::rows_without_padding;
 use crate::queries::QueryRequest;
 use crate::rights::required_rights;
 use crate::statement::compound::Definitions;
@@ -157,6 +158,7 @@ impl Execution<'_> {
         let mut stream = engine.query(self.cluster, request).await?;
         let (mut rows, mut encoded) = (RowArrays::new(stream.columns().len(), bytes), Vec::new());
         if let Some(set) = returned {
+            let set = if self.cluster.schema().uses_binder() { rows_without_padding(set)? } else { set };
             rows.extend(&set.rows, set.count)?;
         } else {
             while let Some(count) = stream.next_encoded(&mut encoded).await? {

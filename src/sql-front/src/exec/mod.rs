@@ -498,7 +498,7 @@ impl Execution<'_> {
                 return too_large(format!("{} bytes", limits.result_bytes_max));
             }
         }
-        Ok((RowSet { columns: stream.columns().iter().cloned().collect(), rows, count }, stream.stored_types()))
+        Ok((RowSet { columns: stream.columns().iter().cloned().collect(), rows, count }, stream.exact_types()))
     }
 
     /// Returns the plan of a statement, one line per row. The plan of a DML statement includes the query that finds its

@@ -4,6 +4,7 @@
 //! The arguments are not put into the query here. The engine binds them after it has resolved the names of both: see
 //! `sql_syntax::call`. Calls of the functions of extensions, and of types, are lowered here too.
 
+use crate::body::datum::ANY_CHAR;
 use crate::expand::aggregates;
 use crate::expand::arguments::{Arguments, default_argument, stored_default};
 use crate::expand::calls::{TableCall, WrittenCall};
@@ -37,6 +38,7 @@ use sql_syntax::{PUBLIC_SCHEMA, fold_case, literal};
 use sqlparser::ast::{Expr, ObjectNamePart, Query, Select, SelectItem, SetExpr, TableAliasColumnDef, TableFactor};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::sync::Arc;
 
 /// The fractional digits that a float or a string keeps as a DECIMAL: the scale of a DECIMAL declared without one.
@@ -492,7 +494,8 @@ pub(crate) fn convert_to_type(value: Expr, ty: ColumnType) -> Result<Expr> {
 
 /// `CAST((value) AS type)`
 pub(crate) fn cast(value: Expr, ty: ColumnType) -> Result<Expr> {
-    let mut template = parse_query_template(&format!("SELECT CAST(NULL AS {ty})"))?;
+    let name: &dyn Display = if ty == ANY_CHAR { &"bpchar" } else { &ty };
+    let mut template = parse_query_template(&format!("SELECT CAST(NULL AS {name})"))?;
     if let SetExpr::Select(select) = &mut *template.body
         && let Some(SelectItem::UnnamedExpr(mut cast)) = select.projection.pop()
         && let Expr::Cast { expr: inner, .. } = &mut cast

@@ -78,7 +78,7 @@ pub(crate) fn bind_basic(routine: &Routine, body: &Body, schema: &dyn Schema) ->
     let Some((variables, steps)) = lowering.variables().zip(lowering.steps(&body.block.steps)) else { return Ok(None) };
     // A basic body would round such a variable. But no other body may drop the rows of a query.
     let has_plain_numeric =
-        variables.iter().any(|variable| matches!(variable.ty.scalar(), PLAIN_NUMERIC | ColumnType::NUMERIC));
+        variables.iter().any(|variable| matches!(variable.ty.scalar(), PLAIN_NUMERIC | ColumnType::Numeric { .. }));
     if has_plain_numeric && routine.rules.is_some_and(SqlRules::has_wide_numbers) && !lowering.drops_rows {
         return Ok(None);
     }

@@ -104,11 +104,12 @@ fn cast_to(value: Expr, ty: Option<ColumnType>, uses_binder: bool) -> Result<Exp
 
 fn typed_null(ty: ResultType, stored: Option<ColumnType>) -> Result<Expr> {
     let name: &str = match ty {
-        ResultType::Decimal => &stored.map_or_else(|| ty.name().to_owned(), |stored| stored.to_string()),
+        ResultType::Decimal { .. } => &stored.map_or_else(|| ty.name().to_owned(), |stored| stored.to_string()),
         ResultType::Array(Some(ty)) => &ty.to_string(),
         ResultType::Enum(ty) => &ty.to_string(),
         ResultType::Array(None) => return Ok(literal::expression(&Value::Null)),
         ResultType::Double => "double precision",
+        ResultType::ANY_CHAR => "bpchar",
         other => other.name(),
     };
     if let SetExpr::Select(mut select) = *parse_query_template(&format!("SELECT CAST(NULL AS {name})"))?.body

@@ -258,7 +258,7 @@ fn scope_of(relation: &TableFactor, schema: &dyn Schema) -> Option<Scope> {
 /// The stored columns to return, None for all of them as they are, and the columns of the result.
 fn projection(scope: &Scope, items: &[SelectItem]) -> Option<(Option<Projection>, ResultColumns)> {
     let all = &scope.table.columns;
-    let result_column = |name: String, at: usize| ResultColumn { name, ty: all[at].ty.into() };
+    let result_column = |name: String, at: usize| ResultColumn::stored(name, &all[at]);
     if let [SelectItem::Wildcard(options)] = items {
         let is_plain = options.opt_ilike.is_none()
             && options.opt_exclude.is_none()

@@ -5,8 +5,10 @@ use super::values::settle;
 use crate::body::datum::unconstrained_type;
 use crate::expand::arguments::stored_default;
 use crate::expand::calls::functions_named;
+use crate::expand::function::cast;
 use crate::expand::inlining::{query_for_binder, volatile_calls};
 use crate::expand::table_use::TableUse;
+use crate::plain_numeric::exact_default_type;
 use crate::result_shape::ResultShape;
 use binder::{Binder, Catalog, RoutineBody, RoutineDescription, RoutineParameter, TableDescription};
 use model::routine::{Parameter, ParameterMode, Returns, Routine};
@@ -200,13 +202,18 @@ fn check_call(routine: &Routine, is_chosen: bool, schema: &dyn Schema) -> Result
 }
 
 fn written_default(routine: &Routine, parameter: &Parameter, schema: &dyn Schema) -> Result<ast::Expr> {
+    let is_decimal = matches!(parameter.ty.scalar(), ColumnType::Decimal { .. });
+    let is_padded = matches!(parameter.ty, ColumnType::Char { .. }) && !routine.keeps_padding();
     match &parameter.default {
-        // A constant is stored with the padding of its column type, which queries must not show.
-        Some(value) if matches!(parameter.ty.scalar(), ColumnType::Decimal { .. }) && schema.uses_binder() => {
+        Some(value) if is_decimal && routine.has_exact_defaults() && schema.uses_binder() => {
+            cast(literal::expression(value), exact_default_type(parameter.ty))
+        }
+        // An older constant is stored with the padding of its column type, which queries must not show.
+        Some(value) if is_decimal && schema.uses_binder() => {
             let value = settle(value.clone(), &unconstrained_type(parameter.ty));
             Ok(literal::expression(&*as_operand(Cow::Owned(value), parameter.ty)?))
         }
-        Some(value) if matches!(parameter.ty, ColumnType::Char { .. }) && schema.uses_binder() => {
+        Some(value) if is_padded && schema.uses_binder() => {
             Ok(literal::expression(&settle(value.clone(), &unconstrained_type(parameter.ty))))
         }
         _ => stored_default(routine, parameter, schema),

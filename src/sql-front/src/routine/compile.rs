@@ -11,6 +11,7 @@ use crate::program::{
     with_assignment_cast,
 };
 use crate::rights;
+use crate::routine::coerce_argument;
 use crate::routine::script::{Action, FIRST_COLUMN_POSITION, KeyLookup, RowDestination, Script, Step, TargetTable};
 use crate::routine::{column_count_error, find_procedure, read};
 use crate::statement::{Assignment, Call, Insert, InsertSource, OnConflict, Statement};
@@ -361,7 +362,10 @@ impl<'a> Compiler<'a> {
         for (argument, parameter) in arguments.iter().zip(&routine.parameters) {
             values.push(match argument {
                 Some(expr) => self.assigned(expr, Some(parameter.ty), None, frame)?,
-                None => constant(parameter.default.clone().unwrap_or(Value::Null)),
+                None => {
+                    let default = parameter.default.clone().unwrap_or(Value::Null);
+                    constant(coerce_argument(default, &parameter.name, parameter.ty)?)
+                }
             });
         }
         // The callee's variables will start here.

@@ -8,9 +8,9 @@ use super::embedded_json;
 use super::operands::input_type;
 use super::typed_tree::TypedTree;
 use super::values::{narrowed, record_json, record_text};
-use crate::body::datum::{Datum, Record, Scalar};
+use crate::body::datum::{Datum, EXACT_NUMERIC, Record, Scalar};
 use crate::expand::variables::{Environment, Input, Measure, RecordView};
-use crate::plain_numeric::PADDED_SCALE;
+use crate::plain_numeric::{PADDED_SCALE, PLAIN_NUMERIC};
 use crate::program::{AllowedSteps, compile_over_variables, plan_over_variables, variable_of_placeholder};
 use crate::statement::Statement;
 use light::expr::Operator;
@@ -52,7 +52,12 @@ impl Inputs {
         variables: &[Datum],
         zone: TimeZone,
     ) -> Result<Self> {
-        Self::collect(inputs.into_iter().map(|input| read_exact_input(input, variables, zone)))
+        Self::collect(inputs.into_iter().map(|input| {
+            let scalar = read_exact_input(input, variables, zone)?;
+            // Only the elements of an array can be padded.
+            let has_own_scale = scalar.ty == PLAIN_NUMERIC && !matches!(input, Input::Element { .. });
+            Ok(if has_own_scale { Scalar { ty: EXACT_NUMERIC, ..scalar } } else { scalar })
+        }))
     }
 
     fn collect(inputs: impl Iterator<Item = Result<Scalar>>) -> Result<Self> {

@@ -9,7 +9,7 @@
 
 use super::formula::{read_exact_input, stored_value};
 use super::values::{as_column, settle};
-use crate::body::datum::{Datum, EXACT_NUMERIC, Scalar, unconstrained_type};
+use crate::body::datum::{ANY_CHAR, Datum, EXACT_NUMERIC, Scalar, unconstrained_type};
 use crate::expand::variables::Input;
 use crate::plain_numeric::PLAIN_NUMERIC;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate};
@@ -84,7 +84,7 @@ pub(crate) fn stored_type(ty: &Type) -> Option<ColumnType> {
             other => Some(other.array()),
         },
         Type::Base(Base::NUMERIC, _) => Some(EXACT_NUMERIC),
-        Type::Base(Base::BPCHAR, _) => Some(ColumnType::Char { length: 0 }),
+        Type::Base(Base::BPCHAR, _) => Some(ANY_CHAR),
         other => other.column_type(),
     }
 }

@@ -14,8 +14,8 @@ use crate::statement::{Assignment, Call, InsertSource, OnConflict, SchemaAction,
 use model::{ColumnType, Result, Table, Value};
 use sql_cluster::Schema;
 use sql_syntax::walk::{self, RewritingVisitor};
-use sql_syntax::{Name, literal};
-use sqlparser::ast::{BinaryOperator, Expr, LimitClause, Query, TableFactor};
+use sql_syntax::{Name, fold_case, literal};
+use sqlparser::ast::{BinaryOperator, Expr, Function, LimitClause, ObjectNamePart, Query, TableFactor};
 
 /// The statement with a CAST around each variable whose value would lose its type.
 pub(crate) fn with_variable_casts(
@@ -138,11 +138,17 @@ enum Usage {
     Concatenation,
     /// A comparison with a literal that ends in a space, which a CHAR ignores.
     PaddedComparison,
+    /// `pg_typeof`, to which a quoted literal is `unknown`.
+    TypeOf,
     Other,
 }
 
 fn is_padded(expr: &Expr) -> bool {
     matches!(literal::constant_value(expr), Some(Ok(Value::Text(text))) if text.ends_with(' '))
+}
+
+fn is_type_of(call: &Function) -> bool {
+    matches!(&call.name.0[..], [ObjectNamePart::Identifier(name)] if fold_case(name).text == "pg_typeof")
 }
 
 struct Casts<'a> {
@@ -211,6 +217,7 @@ impl RewritingVisitor for Casts<'_> {
             | Expr::UnaryOp { .. } => Usage::Arithmetic,
             Expr::BinaryOp { op: B::StringConcat, .. } if self.uses_binder => Usage::Concatenation,
             Expr::Function(call) if call.name.0.len() > 1 => Usage::Argument,
+            Expr::Function(call) if self.uses_binder && is_type_of(call) => Usage::TypeOf,
             _ => Usage::Other,
         };
         self.usages.push(place);
@@ -226,6 +233,7 @@ impl RewritingVisitor for Casts<'_> {
         };
         let place = self.usages.last().copied();
         let is_lost = match ty {
+            _ if place == Some(Usage::TypeOf) => true,
             ColumnType::SmallInt | ColumnType::BigInt | ColumnType::Unsigned if place == Some(Usage::Argument) => true,
             ColumnType::SmallInt | ColumnType::BigInt | ColumnType::Unsigned | ColumnType::Char { .. }
                 if self.uses_binder && place != Some(Usage::Comparison) =>

@@ -5,15 +5,19 @@
 
 use super::binder_catalog::RoutineCatalog;
 use super::operands::stored_type;
+use crate::expand::calls::functions_named;
 use crate::expand::inlining::may_skip_argument;
 use binder::{Binder, TableDescription};
 use model::routine::{Returns, Routine};
-use model::{ColumnType, PrivilegeTarget, RequiredRights, Rights, Value};
+use model::{ColumnType, Extension, PrivilegeTarget, RequiredRights, Rights, Value};
 use postgres::values::Style;
 use scalar::table::Volatility;
-use scalar::{Base, Expr, Operation, Type};
+use scalar::{Base, Expr, Operation, Type, builtins};
 use sql_cluster::Schema;
+use sql_syntax::extension_calls::function_name_in_public_schema;
+use sql_syntax::functions::is_callable_by_users;
 use sql_syntax::patterns::POSIX_MARK;
+use sql_syntax::walk::{self, RewritingVisitor};
 use sqlparser::ast;
 use std::sync::Arc;
 
@@ -73,8 +77,13 @@ impl TypedTree {
         schema: &dyn Schema,
     ) -> Option<Self> {
         let catalog = RoutineCatalog::new(schema, style);
-        let binder = Binder::new(&catalog, style, parameters);
-        let mut expr = binder.bind_expression(written, &TableDescription::default(), None).ok()?;
+        let mut written = written.clone();
+        if schema.uses_binder() {
+            walk::change(&mut written, &mut BuiltinNames(schema)).ok()?;
+        }
+        let mut expr = Binder::new(&catalog, style, parameters)
+            .bind_expression(&written, &TableDescription::default(), None)
+            .ok()?;
         if !expr.nodes().all(|node| can_evaluate(node) && (is_postgres || !depends_on_dialect(node))) {
             return None;
         }
@@ -106,6 +115,24 @@ impl TypedTree {
             work: expr.nodes().map(work_of).sum(),
             expr,
         })
+    }
+}
+
+/// Removes the schema that the parser has given to the built-in functions which only the binder has.
+struct BuiltinNames<'a>(&'a dyn Schema);
+
+impl RewritingVisitor for BuiltinNames<'_> {
+    fn enter_expr(&mut self, expr: &mut ast::Expr) -> model::Result<()> {
+        if let ast::Expr::Function(call) = expr
+            && let Some((name, true)) = function_name_in_public_schema(&call.name)
+            && !is_callable_by_users(&name)
+            && builtins().by_name(&name).next().is_some()
+            && Extension::of_function(&name).is_none()
+            && functions_named(&call.name, self.0).is_none()
+        {
+            call.name.0.remove(0);
+        }
+        Ok(())
     }
 }
 

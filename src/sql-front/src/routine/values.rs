@@ -109,6 +109,9 @@ fn narrowed_for(source: Scalar, to: &DeclaredType) -> Result<Scalar> {
             return Ok(Scalar { value: as_operand(Cow::Owned(value), source.ty)?.into_owned(), ty: to.ty });
         }
         _ if to.ty.has_wide_numbers() || source.ty.element().is_some() => return Ok(source),
+        Value::Text(text) if matches!(to.ty, ColumnType::Decimal { .. }) && !is_exact(to) && is_wide_text(&text) => {
+            text
+        }
         _ if !source.ty.has_wide_numbers() || is_exact(to) => return narrowed(source),
         Value::Text(text) => text,
         other => return Ok(Scalar::new(other, PLAIN_NUMERIC)),
@@ -119,6 +122,10 @@ fn narrowed_for(source: Scalar, to: &DeclaredType) -> Result<Scalar> {
         _ => return Ok(Scalar::text(text)),
     };
     Ok(Scalar::new(Value::Decimal(rounded(&text, &[scale])?), PLAIN_NUMERIC))
+}
+
+fn is_wide_text(text: &str) -> bool {
+    text.parse::<Numeric>().is_ok_and(|number| number.to_decimal().is_none())
 }
 
 /// Rounds a number that no decimal holds, to the first of these scales with which one does.
@@ -208,12 +215,13 @@ pub(crate) fn record_of(items: Vec<Scalar>, zone: TimeZone) -> Result<Record> {
     Ok(Record { ty: Some(fields.into()), values: Some(values) })
 }
 
-/// The row type of a result.
-pub(crate) fn row_type_of_result(set: &RowSet) -> RowType {
+/// The row type of a result, in a routine that has or lacks `EXACT_NUMERIC` values in its statements.
+pub(crate) fn row_type_of_result(set: &RowSet, has_exact_numbers: bool) -> RowType {
     let declared = |ty: ResultType| match ty {
-        ResultType::Decimal => unconstrained_type(PLAIN_NUMERIC),
+        ResultType::Decimal { is_padded: false } if has_exact_numbers => plain_type(EXACT_NUMERIC),
+        ResultType::Decimal { .. } => unconstrained_type(PLAIN_NUMERIC),
         ResultType::Integer => plain_type(ColumnType::Integer),
-        ResultType::Char { length } => plain_type(ColumnType::Char { length }),
+        ResultType::Char { length: length @ 1.. } => plain_type(ColumnType::Char { length }),
         ResultType::Enum(ty) => plain_type(ColumnType::Enum(ty)),
         ResultType::Array(ty) => plain_type(ty.unwrap_or(ColumnType::Text.array())),
         ResultType::Jsonb => plain_type(ColumnType::Jsonb),
@@ -222,7 +230,7 @@ pub(crate) fn row_type_of_result(set: &RowSet) -> RowType {
     set.columns.iter().map(|column| Field { name: column.name.clone(), ty: declared(column.ty) }).collect()
 }
 
-/// Gives the numbers of a row of the binder's result the type that keeps their digits.
+/// Removes the padding from the numbers of a row, and gives them the type that keeps their digits.
 pub(crate) fn with_exact_numbers(mut record: Record) -> Record {
     let (Some(fields), Some(values)) = (&record.ty, &mut record.values) else { return record };
     if fields.iter().any(|field| is_exact(&field.ty)) {
@@ -230,7 +238,6 @@ pub(crate) fn with_exact_numbers(mut record: Record) -> Record {
             if !is_exact(&field.ty) || field.ty.domain.is_some() {
                 return field.clone();
             }
-            // It may come straight from a column that pads its values.
             if let Value::Decimal(number @ Decimal { scale: PADDED_SCALE, .. }) = value {
                 *number = number.normalized();
             }
@@ -256,9 +263,8 @@ pub(crate) fn read_row(reader: &mut Reader<'_>, ty: &RowType) -> Result<Record> 
 }
 
 /// The first row of a result; a row of NULLs if it has none.
-pub(crate) fn first_row(set: &RowSet) -> Result<Record> {
-    let ty = row_type_of_result(set);
-    if set.count == 0 { Ok(null_row(&ty)) } else { read_row(&mut Reader::new(&set.rows), &ty) }
+pub(crate) fn first_row(set: &RowSet, ty: &RowType) -> Result<Record> {
+    if set.count == 0 { Ok(null_row(ty)) } else { read_row(&mut Reader::new(&set.rows), ty) }
 }
 
 pub(crate) fn null_row(ty: &RowType) -> Record {

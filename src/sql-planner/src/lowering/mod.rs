@@ -189,7 +189,9 @@ impl<'q> Lowering<'q> {
                 return Ok((LightExpr::Slot(slot), None));
             }
             let ty = output.value.ty.column_type().ok_or_else(|| unsupported("a column has a type of the catalog"))?;
-            Ok((self.value(&output.value)?.expr, Some(ty)))
+            // An assignment to another type must know that it has to remove the padding.
+            let is_any_char = ty == ColumnType::Text && output.value.ty.base() == Base::BPCHAR;
+            Ok((self.value(&output.value)?.expr, Some(if is_any_char { ColumnType::Char { length: 0 } } else { ty })))
         };
         query.query.outputs.iter().map(output).collect()
     }

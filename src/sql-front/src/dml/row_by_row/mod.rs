@@ -204,7 +204,7 @@ impl DmlExecution<'_> {
         let mut targets = target_types(table, 0, &evaluated.columns);
         targets.resize(width + input_count, None);
         let stream = self.run_query(query).await?;
-        let types = stream.stored_types();
+        let types = stream.exact_types();
         let mut rows = self.rows_of_widths(stream, targets.len(), &targets).await?;
         let inputs: Vec<Vec<Value>> = rows.iter_mut().map(|row| row.split_off(width)).collect();
         let columns = types.into_iter().skip(width).enumerate().map(|(at, ty)| {

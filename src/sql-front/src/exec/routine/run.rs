@@ -38,7 +38,9 @@ impl Execution<'_> {
             let value = match (argument, parameter.default.clone()) {
                 _ if !parameter.mode.is_input() => continue,
                 (Some(expr), _) => self.assigned(expr, self.params, Some(ty)).await?,
-                (None, Some(Value::Decimal(padded))) if ty != parameter.ty => Value::Decimal(padded.normalized()),
+                (None, Some(Value::Decimal(padded))) if ty != parameter.ty && !routine.has_exact_defaults() => {
+                    Value::Decimal(padded.normalized())
+                }
                 (None, default) => default.unwrap_or(Value::Null),
             };
             arguments.push(coerce_argument(self.in_zone(value, ty)?, &parameter.name, ty)?);

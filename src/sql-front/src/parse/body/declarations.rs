@@ -7,13 +7,19 @@ use crate::body::names::catalog_name;
 use crate::body::{BoundCursor, Source, Target, Variable, VariableType};
 use crate::parse::name_scope::NameKind;
 use crate::parse::tokens::{array_types, catalog_names};
+use crate::plain_numeric::{PADDED_SCALE, PLAIN_NUMERIC};
 use crate::statement::DeclaredType;
+use model::numeric::column::DeclaredDigits;
+use model::rules::SqlRules;
+use model::types::DECIMAL_PRECISION_MAX;
 use model::{ColumnType, Result, sqlstate};
 use postgres::types::Type;
 use sql_syntax::collation::check_collation;
 use sql_syntax::dialect::PicodataDialect;
 use sql_syntax::position::{from_parser_error, syntax_error};
-use sql_syntax::types::{catalog_type, column_type, dimensions_and_element, spelling, user_type_name};
+use sql_syntax::types::{
+    catalog_type, column_type, dimensions_and_element, is_plain_numeric, spelling, user_type_name, wide_numeric_type,
+};
 use sqlparser::ast::DataType;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -24,7 +30,15 @@ fn ends_type(token: &TokenWithSpan) -> bool {
 }
 
 /// Resolves a written type as far as that needs no catalog.
-fn variable_type(written: DataType) -> Result<VariableType> {
+fn variable_type(written: DataType, has_wide_numbers: bool) -> Result<VariableType> {
+    if let Some(ty) = wide_numeric_type(&written).filter(|_| has_wide_numbers && !is_plain_numeric(&written)) {
+        return ty.map(|ty| VariableType::Scalar(plain_type(ty)));
+    }
+    // `parse_routine` takes an array of this decimal for one without a precision.
+    if has_wide_numbers && !is_plain_numeric(&written) && column_type(&written).ok() == Some(PLAIN_NUMERIC.array()) {
+        let digits = DeclaredDigits { precision: DECIMAL_PRECISION_MAX.into(), scale: PADDED_SCALE.into() };
+        return Ok(VariableType::Scalar(plain_type(ColumnType::Numeric { digits: Some(digits) }.array())));
+    }
     let (dimensions, element) = dimensions_and_element(&written);
     let stand_in = match catalog_type(element) {
         Some(Type::NAME | Type::CHAR) => Some(ColumnType::Text),
@@ -150,7 +164,8 @@ impl BodyParser<'_> {
             return Err(syntax_error("expected a type, := or ;", self.text, place));
         }
         self.needs_format_13 |= column_type(&ty).is_err();
-        variable_type(self.types.map(|types| types.names.resolve_type_or_row(&ty)).unwrap_or(ty))
+        let resolved = self.types.map(|types| types.names.resolve_type_or_row(&ty)).unwrap_or(ty);
+        variable_type(resolved, self.routine.rules.is_some_and(SqlRules::has_wide_numbers))
     }
 
     /// The catalog's name of a table, from the parts of the name that is written.

@@ -24,7 +24,7 @@ mod reader;
 pub(crate) mod search_path;
 mod sql;
 
-use crate::body::datum::{plain_type, unconstrained_type};
+use crate::body::datum::{ANY_CHAR, plain_type, unconstrained_type};
 use crate::body::names::{Names, Scope, TRIGGER_ARGUMENTS, TRIGGER_VARIABLES};
 use crate::body::{
     Action, Block, Body, Destination, Source, Step, Variable, VariableConflict, VariableType, WrittenBody,
@@ -39,6 +39,7 @@ use crate::statement::{DeclaredType, Statement};
 use model::routine::{Language, Parameter, Returns, Routine, RoutineKind};
 use model::{Code, ColumnType, Error, Result, sqlstate};
 use sql_cluster::Schema;
+use sql_cluster::rules::Rules;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,7 +75,7 @@ fn parse_routine(
     let parameters: Vec<&Parameter> = parameters.collect();
     let variable = |it: &&Parameter| match &it.row_type {
         Some(table) => Variable::new(&it.name, VariableType::Row(table.clone())),
-        None => Variable::new(&it.name, VariableType::Scalar(parameter_type(it.ty, routine.kind))),
+        None => Variable::new(&it.name, VariableType::Scalar(parameter_type(it.ty, routine))),
     };
     let mut parser = BodyParser::new(routine, label, shadowed, parameters.iter().map(variable).collect())?;
     parser.types = types;
@@ -101,8 +102,9 @@ fn parse_routine(
 }
 
 /// As in PostgreSQL, the parameters of a function have no length or scale. Those of a procedure do.
-fn parameter_type(ty: ColumnType, kind: RoutineKind) -> DeclaredType {
-    match (ty, kind) {
+fn parameter_type(ty: ColumnType, routine: &Routine) -> DeclaredType {
+    match (ty, routine.kind) {
+        (ColumnType::Char { .. }, _) if routine.keeps_padding() => plain_type(ANY_CHAR),
         (ColumnType::Char { .. }, RoutineKind::Function) => plain_type(ColumnType::Text),
         (_, RoutineKind::Function) => unconstrained_type(ty),
         _ if ty == PLAIN_NUMERIC => unconstrained_type(ty),
@@ -143,7 +145,8 @@ pub(crate) fn parse_dynamic(text: &str, arguments: Vec<VariableType>, schema: &d
 /// Errors: syntax errors in the body.
 pub(crate) fn parse_do_block(text: &str, types: Option<&TypeScope<'_>>) -> Result<Routine> {
     let routine = anonymous_routine(text, Language::Plpgsql);
-    parse_routine(&routine, "", &BTreeSet::new(), types)?;
+    // The caller's own rules apply when the block runs.
+    parse_routine(&Routine { rules: Rules::newest().recorded, ..routine.clone() }, "", &BTreeSet::new(), types)?;
     Ok(routine)
 }
 
@@ -341,7 +344,7 @@ impl<'a> BodyParser<'a> {
         match &routine.returns {
             Returns::Rows(columns) if routine.kind == RoutineKind::Function => {
                 for (name, ty) in columns {
-                    let column = Variable::new(name, VariableType::Scalar(parameter_type(*ty, routine.kind)));
+                    let column = Variable::new(name, VariableType::Scalar(parameter_type(*ty, routine)));
                     let at = self.declare(column);
                     self.outputs.push(at);
                 }

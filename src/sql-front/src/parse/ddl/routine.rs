@@ -8,14 +8,17 @@ use crate::parse::ddl::routine_attributes::take_attribute;
 use crate::parse::ddl::signature::{ParameterClause, parse_parameter, parse_type, row_type_name, value_type};
 use crate::parse::ddl::standard_body::parse_standard_body;
 use crate::parse::name_scope::NameKind;
+use crate::plain_numeric::exact_default_type;
 use crate::program::AllowedSteps;
 use crate::statement::routines::{
     ColumnReference, DeferredDefinition, RoutineAttributes, WrittenParameter, WrittenType,
 };
 use crate::statement::{Call, DefaultDraft, RoutineName, SchemaAction, SchemaStatement, Statement};
 use model::routine::{Language, OnTableClause, Parameter, ParameterMode, Returns, Routine, RoutineKind, Volatility};
+use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Result, sqlstate};
 use sql_syntax::printing::to_sql;
+use sql_syntax::types::{LENGTH_MAX, spelling};
 use sql_syntax::walk::{self, ReadingVisitor};
 use sqlparser::ast::{Expr, Query, Value, ValueWithSpan};
 use sqlparser::parser::Parser;
@@ -39,7 +42,10 @@ pub(crate) fn create_routine(
     replace: bool,
 ) -> Result<SchemaStatement> {
     let name = source.new_object_name()?.text;
-    let mut signature = Signature::default();
+    let mut signature = Signature {
+        ignores_lengths: kind == RoutineKind::Function && source.rules.has_wide_numbers(),
+        ..Signature::default()
+    };
     in_parentheses(source, |source| signature.parse_parameter(source))?;
     let returns = signature.parse_result(source, kind)?;
     let RoutineClauses { mut language, mut body, place, attributes } = parse_clauses(source)?;
@@ -147,6 +153,8 @@ struct Signature {
     /// See `DeferredDefinition::column_types`.
     column_types: Vec<(usize, ColumnReference)>,
     type_count: usize,
+    /// Whether it is that of a function for which `Routine::keeps_padding` will hold.
+    ignores_lengths: bool,
 }
 
 impl Signature {
@@ -154,6 +162,11 @@ impl Signature {
     fn add_type(&mut self, source: &StatementParser, written: &WrittenType) -> Result<ColumnType> {
         self.type_count += 1;
         match written {
+            // Only its length tells a VARCHAR from TEXT.
+            WrittenType::Named(written) if self.ignores_lengths && spelling(written) == Some(TypeSpelling::Varchar) => {
+                let ty = ColumnType::Varchar { length: LENGTH_MAX as u32 };
+                Ok(if value_type(source, written)?.element().is_some() { ty.array() } else { ty })
+            }
             WrittenType::Named(written) => value_type(source, written),
             WrittenType::Known(ty) => Ok(*ty),
             WrittenType::OfColumn(column) => {
@@ -180,7 +193,12 @@ impl Signature {
             parameter.default = Some(model::Value::Null);
         } else if let Some(mut default) = default {
             let is_type_known = !matches!(written.ty, WrittenType::OfColumn(_));
-            match is_type_known.then(|| compile_default(&default, parameter.ty, AllowedSteps::Sql(source.rules))) {
+            let ty = match parameter.ty {
+                ColumnType::Char { .. } | ColumnType::Varchar { .. } if self.ignores_lengths => ColumnType::Text,
+                declared if source.rules.has_wide_numbers() => exact_default_type(declared),
+                declared => declared,
+            };
+            match is_type_known.then(|| compile_default(&default, ty, AllowedSteps::Sql(source.rules))) {
                 Some(Ok(DefaultDraft::Constant(value))) => parameter.default = Some(value),
                 Some(Err(error)) if is_invalid_value(&error) => return Err(error),
                 // The default of a column cannot call all functions, but that of a parameter can.

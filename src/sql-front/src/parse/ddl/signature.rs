@@ -6,9 +6,9 @@ use crate::statement::RoutineName;
 use crate::statement::routines::{ColumnReference, WrittenParameter, WrittenType};
 use model::routine::{ParameterMode, RoutineKind};
 use model::{ColumnType, Error, Result};
-use sql_syntax::types::{dimensions_and_element, user_type_name};
+use sql_syntax::types::{array_type, dimensions_and_element, user_type_name, wide_numeric_type};
 use sql_syntax::{Name, fold_case};
-use sqlparser::ast::{DataType, Expr, ObjectName};
+use sqlparser::ast::{DataType, ExactNumberInfo, Expr, ObjectName};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
@@ -71,7 +71,7 @@ pub(super) fn parse_parameter(source: &mut StatementParser) -> Result<ParameterC
     let mut mode = take_mode(source);
     let unnamed = match is_column_type_next(source) {
         true => Some(parse_type(source)?),
-        false => source.parse_with(parse_unnamed_parameter)?.map(WrittenType::Named),
+        false => source.parse_with(parse_unnamed_parameter)?.map(|ty| named_type(source, ty)).transpose()?,
     };
     let (name, ty) = match unnamed {
         Some(ty) => (None, ty),
@@ -110,9 +110,17 @@ fn is_column_type_next(source: &StatementParser) -> bool {
     is(1, Token::Period) && (is(3, Token::Mod) || is(3, Token::Period) && is(5, Token::Mod))
 }
 
+/// As in PostgreSQL, the digits of a NUMERIC mean nothing in a signature. Only a decimal keeps them, for procedures.
+fn named_type(source: &StatementParser, written: DataType) -> Result<WrittenType> {
+    Ok(WrittenType::Named(match wide_numeric_type(&written).filter(|_| source.rules.has_wide_numbers()) {
+        Some(ty) => array_type(DataType::Numeric(ExactNumberInfo::None), ty?.element().is_some().into()),
+        None => written,
+    }))
+}
+
 pub(super) fn parse_type(source: &mut StatementParser) -> Result<WrittenType> {
     if !is_column_type_next(source) {
-        return source.parse_with(Parser::parse_data_type).map(WrittenType::Named);
+        return source.parse_with(Parser::parse_data_type).and_then(|written| named_type(source, written));
     }
     let ObjectName(mut parts) = source.parse_with(|parser| parser.parse_object_name(false))?;
     let Some(column) = parts.pop().and_then(|part| part.as_ident().map(fold_case)) else {

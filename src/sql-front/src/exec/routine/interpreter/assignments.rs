@@ -5,17 +5,20 @@
 
 use super::Interpreter;
 use super::memory::{check_value_size, datum_bytes, row_bytes};
-use crate::body::datum::{Datum, EXACT_NUMERIC, Record, Scalar, plain_type};
+use crate::body::datum::{ANY_CHAR, Datum, EXACT_NUMERIC, Record, RowType, Scalar, plain_type};
 use crate::body::{Expression, Target};
+use crate::plain_numeric::PLAIN_NUMERIC;
 use crate::routine::compiled::StoredType;
+use crate::routine::operands::as_scalar;
 use crate::routine::values::{
-    convert, convert_record, exact_value, needs_no_conversion, settle_record, with_exact_numbers,
+    convert, convert_record, exact_value, needs_no_conversion, row_type_of_result, settle_record, with_exact_numbers,
 };
 use crate::statement::DeclaredType;
 use light::value::heap_bytes;
 use model::array::{ELEMENTS_MAX, too_many_elements};
 use model::jsonb::Jsonb;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate};
+use sql_cluster::result::RowSet;
 
 /// A converted value, and the place where it is to be stored.
 pub(super) enum Change {
@@ -82,10 +85,28 @@ impl Interpreter<'_> {
 
     /// Like `assigned_value`, for a place that can hold an `EXACT_NUMERIC`.
     pub(super) fn assigned_scalar(&self, source: Scalar, to: &DeclaredType) -> Result<Scalar> {
+        if to.ty == ANY_CHAR {
+            return self.with_own_length(source);
+        }
+        // A declared scale is not padding.
+        let has_own_scale = matches!(source.ty, ColumnType::Decimal { .. }) && source.ty != PLAIN_NUMERIC;
+        let source =
+            if has_own_scale && self.has_exact_numbers() { Scalar { ty: EXACT_NUMERIC, ..source } } else { source };
         match self.uses_binder().then(|| exact_value(&source, to)).flatten() {
             Some(value) => Ok(Scalar { value, ty: EXACT_NUMERIC }),
-            None => self.assigned_value(source, to).map(|value| Scalar::new(value, to.ty)),
+            None => {
+                let ty = if to.ty == PLAIN_NUMERIC && self.has_exact_numbers() { EXACT_NUMERIC } else { to.ty };
+                self.assigned_value(source, to).map(|value| Scalar::new(value, ty))
+            }
         }
+    }
+
+    fn with_own_length(&self, source: Scalar) -> Result<Scalar> {
+        if matches!(source.ty, ColumnType::Char { .. }) {
+            return Ok(source);
+        }
+        let Scalar { value, ty } = as_scalar(self.assigned_value(source, &plain_type(ColumnType::Text))?, ANY_CHAR)?;
+        Ok(Scalar { value, ty: if ty == ColumnType::Text { ANY_CHAR } else { ty } })
     }
 
     fn change(&self, target: &Target, datum: Datum) -> Result<Change> {
@@ -112,6 +133,10 @@ impl Interpreter<'_> {
             return Err(Error::precise(Code::NullViolation, sqlstate::NULL_VALUE_NOT_ALLOWED, message));
         }
         Ok(Change::Variable(variable, converted))
+    }
+
+    pub(super) fn row_type(&self, set: &RowSet) -> RowType {
+        row_type_of_result(set, self.has_exact_numbers())
     }
 
     /// Returns a row of a result with the numbers that this routine computes with.

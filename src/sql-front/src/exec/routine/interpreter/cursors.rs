@@ -6,7 +6,7 @@ use super::Interpreter;
 use crate::body::datum::{Datum, Record, RowType, Scalar};
 use crate::body::{Direction, Expression, Open, Target};
 use crate::expand::variables::Expected;
-use crate::routine::values::{null_row, read_row, row_type_of_result};
+use crate::routine::values::{null_row, read_row};
 use model::msgpack::Reader;
 use model::{Code, Error, Result, Table, Value, sqlstate};
 use sql_cluster::result::RowSet;
@@ -49,8 +49,8 @@ fn cursor_error(state: &str, message: String) -> Error {
 }
 
 impl Cursor {
-    fn new(id: u64, name: String, set: RowSet, keyed: Option<Arc<Table>>) -> Result<Self> {
-        let (whole, mut reader, mut offsets) = (row_type_of_result(&set), Reader::new(&set.rows), Vec::new());
+    fn new(id: u64, name: String, set: RowSet, whole: RowType, keyed: Option<Arc<Table>>) -> Result<Self> {
+        let (mut reader, mut offsets) = (Reader::new(&set.rows), Vec::new());
         let key_len = keyed.as_ref().map_or(0, |table| table.primary_key.len());
         let ty: RowType = whole[..whole.len().saturating_sub(key_len)].into();
         let keys = keyed.map(|table| RowKeys { table, ty: whole });
@@ -185,7 +185,8 @@ impl Interpreter<'_> {
             Some((set, table)) => (set, Some(table)),
             None => (self.rows_of(query).await?, None),
         };
-        let cursor = Cursor { can_scroll: open.can_scroll, ..Cursor::new(id, name.clone(), set, keyed)? };
+        let ty = self.row_type(&set);
+        let cursor = Cursor { can_scroll: open.can_scroll, ..Cursor::new(id, name.clone(), set, ty, keyed)? };
         self.assign(&Target::whole(open.cursor), Datum::Scalar(Scalar::text(name)))?;
         self.memory.grow(cursor.bytes())?;
         self.cursors.open.push(cursor);

@@ -221,7 +221,9 @@ impl Interpreter<'_> {
     /// The row of an expression's query; NULLs if it has none.
     async fn only_row(&self, query: &Statement, id: Option<u64>, inputs: Inputs) -> Result<Record> {
         match self.execute_cached(Nested::plain(query), id, &[], &|| query.clone(), inputs).await? {
-            StatementResult::Rows(set) if set.count <= 1 => first_row(&set).map(|row| self.with_own_numbers(row)),
+            StatementResult::Rows(set) if set.count <= 1 => {
+                first_row(&set, &self.row_type(&set)).map(|row| self.with_own_numbers(row))
+            }
             _ => {
                 let message = "an expression returned more than one row";
                 Err(Error::precise(Code::InvalidStatement, sqlstate::CARDINALITY_VIOLATION, message))

@@ -3,7 +3,7 @@
 use super::{Flow, Interpreter};
 use crate::body::datum::{Datum, Scalar};
 use crate::body::{Expression, IntegerRange, Jump, Loop, LoopKind, Open, Source, Target};
-use crate::routine::values::{null_row, read_row, row_type_of_result};
+use crate::routine::values::{null_row, read_row};
 use model::msgpack::Reader;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate};
 use sql_cluster::result::RowSet;
@@ -117,7 +117,7 @@ impl Interpreter<'_> {
     }
 
     async fn iterate_rows(&mut self, looped: &Loop, targets: &[Target], set: &RowSet) -> Result<Outcome> {
-        let (ty, mut reader) = (row_type_of_result(set), Reader::new(&set.rows));
+        let (ty, mut reader) = (self.row_type(set), Reader::new(&set.rows));
         if set.count == 0 {
             self.assign_row(targets, null_row(&ty))?;
         }

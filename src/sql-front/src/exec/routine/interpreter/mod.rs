@@ -52,7 +52,7 @@ use cursors::Cursors;
 use memory::Memory;
 use model::routine::{Language, Routine};
 use model::rules::SqlRules;
-use model::{Error, Result, Value};
+use model::{ColumnType, Error, Result, Value};
 use results::ResultRows;
 use sql_cluster::Schema;
 use sql_cluster::rules::Rules;
@@ -148,7 +148,10 @@ impl<'a> Interpreter<'a> {
 
     /// Assigns the arguments, one for each input parameter.
     pub fn set_arguments(&mut self, arguments: Vec<Value>) -> Result<()> {
-        let typed = arguments.into_iter().zip(self.routine.inputs()).map(|(value, it)| Scalar::new(value, it.ty));
+        let routine = self.routine;
+        let passed =
+            |ty| if matches!(ty, ColumnType::Char { .. }) && routine.keeps_padding() { ColumnType::Text } else { ty };
+        let typed = arguments.into_iter().zip(routine.inputs()).map(|(value, it)| Scalar::new(value, passed(it.ty)));
         self.set_typed_arguments(typed)
     }
 

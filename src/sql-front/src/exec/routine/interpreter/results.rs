@@ -4,13 +4,13 @@ use super::Interpreter;
 use super::assignments::record_of_datum;
 use super::memory::row_bytes;
 use crate::body::Expression;
-use crate::body::datum::{Datum, Record, Scalar, plain_type, unconstrained_type};
+use crate::body::datum::{ANY_CHAR, Datum, Record, Scalar, plain_type, unconstrained_type};
 use crate::expand::variables::Expected;
 use crate::plain_numeric::{PADDED_SCALE, PLAIN_NUMERIC};
 use crate::routine::column_count_error;
 use crate::routine::compiled::StoredType;
 use crate::routine::operands::{argument_of, as_operand};
-use crate::routine::values::{as_column, read_row, row_type_of_result};
+use crate::routine::values::{as_column, read_row};
 use model::msgpack::{Reader, write_array_len};
 use model::routine::{Language, Returns, Routine, RoutineKind};
 use model::{Code, ColumnType, Error, Result, Value, sqlstate};
@@ -171,7 +171,7 @@ impl Interpreter<'_> {
             return Ok(());
         }
         self.check_width(set.columns.len())?;
-        let (ty, mut reader) = (row_type_of_result(set), Reader::new(&set.rows));
+        let (ty, mut reader) = (self.row_type(set), Reader::new(&set.rows));
         let count = if self.routine.returns.is_set() { set.count } else { set.count.min(1) };
         (0..count).try_for_each(|_| self.add_row(fields_of(&self.with_own_numbers(read_row(&mut reader, &ty)?))))
     }
@@ -182,7 +182,7 @@ impl Interpreter<'_> {
             return Ok(());
         }
         self.check_width(set.columns.len())?;
-        let (ty, mut reader) = (row_type_of_result(set), Reader::new(&set.rows));
+        let (ty, mut reader) = (self.row_type(set), Reader::new(&set.rows));
         (0..set.count)
             .try_for_each(|_| self.converted(fields_of(&self.with_own_numbers(read_row(&mut reader, &ty)?))).map(drop))
     }
@@ -205,6 +205,7 @@ impl Interpreter<'_> {
         }
         let declared = match scalar.value {
             _ if ty != PLAIN_NUMERIC && keeps_modifiers(self.routine) => plain_type(ty),
+            _ if matches!(ty, ColumnType::Char { .. }) && self.routine.keeps_padding() => plain_type(ANY_CHAR),
             // The binder's queries give a quotient more places than a variable would keep.
             Value::Decimal(number)
                 if number.scale > PADDED_SCALE

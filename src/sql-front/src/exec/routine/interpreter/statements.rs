@@ -191,7 +191,9 @@ impl Interpreter<'_> {
             }
             (Destination::Result, StatementResult::Rows(set)) => self.add_result_rows(set),
             (Destination::Into { .. } | Destination::Result, _) => Err(no_result_error()),
-            (_, StatementResult::Rows(set)) if !outputs.is_empty() => self.assign_row(&outputs, first_row(set)?),
+            (_, StatementResult::Rows(set)) if !outputs.is_empty() => {
+                self.assign_row(&outputs, first_row(set, &self.row_type(set))?)
+            }
             (Destination::Nowhere, StatementResult::Rows(_))
                 if !self.is_basic() && statement.is_some_and(sets_found) =>
             {
@@ -250,7 +252,7 @@ impl Interpreter<'_> {
         if self.is_basic() && set.columns.len() != targets.len() {
             return Err(column_count_error(set.columns.len(), targets.len()));
         }
-        self.changes_for_row(targets, first_row(set)?)
+        self.changes_for_row(targets, first_row(set, &self.row_type(set))?)
     }
 
     /// The variables that a CALL passes for output parameters, in the order of those.

@@ -73,10 +73,10 @@ const LAYERS: [Layers; 5] = [
             "trigger_call",
             "result_shape",
             "names",
-            "plain_numeric",
             "params",
             "queries",
             "cache",
+            "plain_numeric",
         ],
     },
     Layers {

@@ -10,7 +10,7 @@ import pytest
 
 from harness import pg, wait_until
 from harness.soak import short_and_long
-from pg.waits import value
+from pg.waits import Background, value
 
 INSERT = "INSERT INTO journal (entry) VALUES (1) RETURNING id"
 ORDERED, CACHED = [1, 2, 3, 4], [1, 101, 2, 102]
@@ -84,6 +84,27 @@ def test_callers_share_the_raft_entries_of_cache_1_and_leave_no_gap(pg_cluster, 
         values, entries = instance.eval(take)
         assert sorted(values) == list(range(100 * at + 1, 100 * at + 101)) and entries < 100
         assert value(sessions[0], "SELECT last_value FROM numbers") == max(values)
+
+
+@pytest.mark.parametrize("rollback", ["ROLLBACK", "ROLLBACK TO before_restart"])
+def test_a_leader_that_applies_a_rollback_late_gives_no_value_of_the_undone_restart(factory, tmp_path, rollback):
+    cluster = factory.cluster(2)
+    for instance in cluster:
+        instance.env = {"PICODATA_FAILPOINTS": str(tmp_path / instance.name)}
+    leader = pg.start(cluster, tls=False).wait_balanced().leader()
+    [follower] = [instance for instance in cluster if instance is not leader]
+    take, failpoint = "SELECT nextval('numbers')", tmp_path / leader.name
+    with pg.connect(leader) as migrator, pg.connect(follower) as other, pg.connect(follower) as observer:
+        migrator.execute("SET picodata.autocommit_before_ddl = off")
+        migrator.execute("CREATE SEQUENCE numbers START 1000")
+        assert value(other, take) == 1000
+        migrator.execute("BEGIN; SAVEPOINT before_restart; ALTER SEQUENCE numbers RESTART 1")
+        taken = Background(other, take, observer, "relation")
+        assert value(migrator, take) == 1
+        failpoint.write_text("apply.committed park 300")
+        migrator.execute(rollback)
+        assert taken.result().fetchone()[0] > 1000
+        assert not failpoint.exists()
 
 
 @short_and_long("rounds", 2, 30)

@@ -83,7 +83,12 @@ fn no_leader_error() -> Error {
 }
 
 fn take_here(node: &Node, id: SequenceId, count: usize, deadline: Deadline) -> Result<Vec<i64>> {
-    let began_ns = clock::since_boot_ns();
+    let (began_ns, committed) = (clock::since_boot_ns(), node.raft.committed());
+    // The caller may already have applied an entry that ends the range in use here, such as the rollback of a RESTART.
+    // If this instance stops leading meanwhile, `confirm_term` refuses the call.
+    node.raft.changed.wait_until(deadline, "numbers of a sequence", || {
+        (node.raft.applied() >= committed || !node.raft.is_leader()).then_some(())
+    })?;
     sequences::take_as_leader(id, count, || confirm_term(node, began_ns, deadline), deadline)
 }
 

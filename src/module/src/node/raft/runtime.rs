@@ -112,6 +112,8 @@ pub struct RaftRuntime {
     /// The time since which no leader has been known.
     leaderless_s: Cell<Option<f64>>,
     leadership: Cell<Option<Leadership>>,
+    /// The commit index. It is set before the messages that announce it are sent, and so before `status` has it.
+    committed: Cell<u64>,
     /// How many fibers wait for the outcome of a proposal.
     proposing: Cell<usize>,
     /// Writes to global tables that wait until their tables are ready.
@@ -135,6 +137,7 @@ impl RaftRuntime {
             changed: Event::new()?,
             leaderless_s: Cell::new(Some(clock::now_s())),
             leadership: Cell::new(Leadership::after(None, &node.status())),
+            committed: Cell::new(node.commit_index()),
             proposing: Cell::default(),
             deferred: machine.deferred_writes(),
             snapshot_counts: Cell::default(),
@@ -188,6 +191,12 @@ impl RaftRuntime {
     /// The index of the last entry that is applied on this instance.
     pub fn applied(&self) -> u64 {
         applied_index()
+    }
+
+    /// The index of the last entry that this instance knows to be committed. A leader announces it before it has
+    /// applied the entry, so a follower's catalog can be newer than its leader's.
+    pub fn committed(&self) -> u64 {
+        self.committed.get()
     }
 
     pub fn snapshot_counts(&self) -> SnapshotCounts {
@@ -587,6 +596,7 @@ impl Driver {
 
     /// Processes a `Ready`, in the order that Raft requires.
     fn handle(&mut self, mut ready: Ready) -> Result<()> {
+        self.runtime.committed.set(self.node.commit_index());
         self.send(std::mem::take(&mut ready.messages));
         if let Some((leader, role, term)) = ready.leadership {
             log::info!("raft: {role:?} in term {term}, {}", super::leader_watch::describe_leader(leader));

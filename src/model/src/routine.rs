@@ -254,9 +254,12 @@ impl Language {
 }
 
 impl Routine {
-    /// Whether an argument or a result of the type CHAR has the spaces at its end that it was given, and no others.
-    pub fn keeps_padding(&self) -> bool {
-        self.kind == RoutineKind::Function && self.rules.is_some_and(SqlRules::has_wide_numbers)
+    /// Whether the lengths and scales in its signature change no value, as in PostgreSQL: even a CHAR has the spaces at
+    /// its end that it was given, and no others. Procedures in Lua or with RETURNS TABLE exist only here.
+    pub fn ignores_modifiers(&self) -> bool {
+        let is_standard =
+            self.kind == RoutineKind::Function || self.language != Language::Lua && self.returns == Returns::Nothing;
+        is_standard && self.rules.is_some_and(SqlRules::has_wide_numbers)
     }
 
     /// Whether a constant default of a NUMERIC has its own digits, and not those of `Parameter::ty`.

@@ -115,14 +115,14 @@ def test_the_defaults_of_procedures_and_arrays(pair):
     assert_same(pair, ["CALL p()", "SELECT f()", printed])
 
 
-def test_a_basic_procedure_rounds_an_exact_default_like_an_argument(pair):
+def test_a_basic_procedure_keeps_an_exact_default_like_an_argument(pair):
     pair[0].execute(
         """CREATE TABLE t (id int PRIMARY KEY, n numeric);
         CREATE PROCEDURE put(k int, n numeric(4,1) DEFAULT 1.25) LANGUAGE sql AS 'INSERT INTO t VALUES (k, n)';
         CREATE PROCEDURE nested(k int) LANGUAGE plpgsql AS 'BEGIN CALL put(k); END';
         CALL put(1, 1.25); CALL put(2); CALL nested(3)"""
     )
-    assert pair[0].execute("SELECT n::text FROM t").fetchall() == [("1.3",)] * 3
+    assert pair[0].execute("SELECT n::text FROM t").fetchall() == [("1.25",)] * 3
 
 
 def test_iproto_rounds_an_exact_default_like_an_argument(pg_cluster, pair):

@@ -15,6 +15,8 @@ pub struct Body {
     /// The parameters, FOUND, CURRENT_USER, and then the declared variables.
     pub variables: Vec<Variable>,
     pub steps: Vec<Step>,
+    /// Whether a statement of PL/pgSQL returns rows that have no destination, which no other body may have.
+    pub drops_rows: bool,
 }
 
 #[derive(Debug)]

@@ -257,7 +257,7 @@ impl Describer<'_> {
         for (name, ty) in routine.output_columns() {
             let is_padded = matches!(ty.scalar(), ColumnType::Decimal { precision: DECIMAL_PRECISION_MAX, .. });
             fields.push(Field {
-                is_padded: is_padded && !(ty.scalar() == PLAIN_NUMERIC && is_exact),
+                is_padded: is_padded && !(ty.scalar() == PLAIN_NUMERIC && is_exact) && !routine.ignores_modifiers(),
                 ..field(&name, ty)
             });
         }

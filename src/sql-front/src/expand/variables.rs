@@ -22,6 +22,7 @@ pub(crate) use binder::{Binder, Environment, Input, Reads, RecordView, Transitio
 pub(crate) use records::{Computation, Expected};
 pub(crate) use sightings::{Sighting, sightings};
 
+use crate::body::datum::ANY_CHAR;
 use crate::body::raise::{Raise, RaiseOption};
 use crate::body::{Action, Body, Destination, Expression, Fragment, Source, Step, Target, VariableType, basic};
 use crate::parse::body::parse_body;
@@ -75,14 +76,15 @@ pub(crate) fn bind_basic(routine: &Routine, body: &Body, schema: &dyn Schema) ->
         return Ok(None);
     }
     let mut lowering = BasicLowering { body, schema, language: routine.language, error: None, drops_rows: false };
-    let Some((variables, steps)) = lowering.variables().zip(lowering.steps(&body.block.steps)) else { return Ok(None) };
+    let lowered = lowering.variables(routine).zip(lowering.steps(&body.block.steps));
+    let Some((variables, steps)) = lowered else { return Ok(None) };
     // A basic body would round such a variable. But no other body may drop the rows of a query.
     let has_plain_numeric =
         variables.iter().any(|variable| matches!(variable.ty.scalar(), PLAIN_NUMERIC | ColumnType::Numeric { .. }));
     if has_plain_numeric && routine.rules.is_some_and(SqlRules::has_wide_numbers) && !lowering.drops_rows {
         return Ok(None);
     }
-    lowering.error.map_or(Ok(Some(basic::Body { variables, steps })), Err)
+    lowering.error.map_or(Ok(Some(basic::Body { variables, steps, drops_rows: lowering.drops_rows })), Err)
 }
 
 /// Its methods return None for anything that a basic body cannot have.
@@ -92,7 +94,7 @@ struct BasicLowering<'a> {
     language: Language,
     /// The first error of a name. It is reported only for a basic body: in others, tables may change before it matters.
     error: Option<Error>,
-    /// Whether a statement of PL/pgSQL returns rows that have no destination.
+    /// See `basic::Body::drops_rows`.
     drops_rows: bool,
 }
 
@@ -107,15 +109,16 @@ impl BasicLowering<'_> {
         expr
     }
 
-    fn variables(&mut self) -> Option<Vec<basic::Variable>> {
+    fn variables(&mut self, routine: &Routine) -> Option<Vec<basic::Variable>> {
         let (body, mut variables) = (self.body, Vec::new());
-        for variable in &body.variables {
+        for (at, variable) in body.variables.iter().enumerate() {
             let VariableType::Scalar(declared) = &variable.ty else { return None };
             let has_rules = variable.is_constant || variable.is_not_null || rounded_digits(declared.spelling).is_some();
-            if has_rules || variable.cursor.is_some() {
+            let ty = routine.parameters.get(at).filter(|_| routine.ignores_modifiers()).map_or(declared.ty, |it| it.ty);
+            if has_rules || variable.cursor.is_some() || ty == ANY_CHAR {
                 return None;
             }
-            let ty = if self.schema.supports_jsonb() { declared.ty } else { declared.ty.with_jsonb_as_json() };
+            let ty = if self.schema.supports_jsonb() { ty } else { ty.with_jsonb_as_json() };
             variables.push(basic::Variable { ty, initial: variable.initial.as_ref().map(|it| self.expression(it)) });
         }
         Some(variables)

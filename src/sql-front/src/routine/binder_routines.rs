@@ -203,7 +203,7 @@ fn check_call(routine: &Routine, is_chosen: bool, schema: &dyn Schema) -> Result
 
 fn written_default(routine: &Routine, parameter: &Parameter, schema: &dyn Schema) -> Result<ast::Expr> {
     let is_decimal = matches!(parameter.ty.scalar(), ColumnType::Decimal { .. });
-    let is_padded = matches!(parameter.ty, ColumnType::Char { .. }) && !routine.keeps_padding();
+    let is_padded = matches!(parameter.ty, ColumnType::Char { .. }) && !routine.ignores_modifiers();
     match &parameter.default {
         Some(value) if is_decimal && routine.has_exact_defaults() && schema.uses_binder() => {
             cast(literal::expression(value), exact_default_type(parameter.ty))

@@ -12,6 +12,7 @@ use crate::program::{
 };
 use crate::rights;
 use crate::routine::coerce_argument;
+use crate::routine::modifiers::{ServedArguments, has_ignored_modifier, ignored_type};
 use crate::routine::script::{Action, FIRST_COLUMN_POSITION, KeyLookup, RowDestination, Script, Step, TargetTable};
 use crate::routine::{column_count_error, find_procedure, read};
 use crate::statement::{Assignment, Call, Insert, InsertSource, OnConflict, Statement};
@@ -164,6 +165,7 @@ impl<'a> Compiler<'a> {
                 basic::Step::Statement { statement, into } => self.statement(statement, into.as_ref(), frame)?,
                 basic::Step::Assign { to, value } => {
                     self.expression_rights(value)?;
+                    self.note_assignment(*to, frame);
                     let value = self.assigned(value, Some(frame.types[*to]), None, frame)?;
                     self.push(Step::Assign { to: frame.offset + to, value })?;
                 }
@@ -205,6 +207,16 @@ impl<'a> Compiler<'a> {
         Ok(())
     }
 
+    fn serve_only(&mut self, arguments: ServedArguments) {
+        self.script.served_arguments = self.script.served_arguments.max(arguments);
+    }
+
+    fn note_assignment(&mut self, variable: usize, frame: &Frame<'_>) {
+        if ignored_type(frame.routine, variable).is_some() {
+            self.serve_only(ServedArguments::None);
+        }
+    }
+
     fn program(&mut self, expr: &Expr, row: Option<&Row>, frame: &Frame<'_>) -> Result<CompiledExpression> {
         self.assigned(expr, None, row, frame)
     }
@@ -217,6 +229,7 @@ impl<'a> Compiler<'a> {
         row: Option<&Row>,
         frame: &Frame<'_>,
     ) -> Result<CompiledExpression> {
+        self.serve_only(ServedArguments::with_expression(frame.routine, expr, to)?);
         let expr = self.expand_calls(expr, frame)?;
         let types = self.types(frame);
         let scope = scope(row, &types, frame.routine, self.schema);
@@ -240,6 +253,7 @@ impl<'a> Compiler<'a> {
     }
 
     fn condition(&mut self, expr: &Expr, row: Option<&Row>, frame: &Frame<'_>) -> Result<CompiledExpression> {
+        self.serve_only(ServedArguments::with_expression(frame.routine, expr, Some(ColumnType::Boolean))?);
         let types = self.types(frame);
         let mut expr = expr.clone();
         function::expand(&mut expr, self.schema, &mut function::ExpansionBudget::default())?;
@@ -320,6 +334,7 @@ impl<'a> Compiler<'a> {
                 let taken = match into {
                     None => RowDestination::Discard,
                     Some(IntoTarget { variables, is_strict }) => {
+                        variables.iter().for_each(|at| self.note_assignment(*at, frame));
                         let variables = variables.iter().map(|at| frame.offset + at).collect();
                         RowDestination::Into { variables, is_strict: *is_strict }
                     }
@@ -357,6 +372,9 @@ impl<'a> Compiler<'a> {
 
     fn call(&mut self, call: &Call, frame: &Frame<'_>) -> Result<()> {
         let routine = find_procedure(&call.name, "", self.schema)?;
+        if has_ignored_modifier(&routine) {
+            self.serve_only(ServedArguments::None);
+        }
         let arguments = order_arguments(&routine, &call.arguments)?;
         let mut values = Vec::with_capacity(arguments.len());
         for (argument, parameter) in arguments.iter().zip(&routine.parameters) {

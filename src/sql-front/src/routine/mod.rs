@@ -12,6 +12,7 @@ pub(super) mod compiled;
 mod embedded_json;
 pub(super) mod formula;
 pub mod lua;
+mod modifiers;
 pub(super) mod operands;
 mod script;
 mod tasks;
@@ -22,7 +23,9 @@ pub(super) mod values;
 pub use binder_routines::DescribedRoutines;
 pub use script::{Script, ScriptStorage};
 
+use crate::body::VariableType;
 use crate::body::basic::{Body, Step};
+use crate::body::datum::{ANY_CHAR, plain_type};
 use crate::expand::variables::bind_basic;
 use crate::parse::body::parse_body;
 use crate::parse::name_scope::may_name_catalog_namesake;
@@ -35,6 +38,7 @@ use model::error::closest_name;
 use model::routine::{CALL_DEPTH_MAX, Language, Routine, RoutineKind};
 use model::rules::SqlRules;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate, text};
+use modifiers::ServedArguments;
 use sql_cluster::Schema;
 use sql_cluster::rules::Rules;
 use sql_syntax::Name;
@@ -55,8 +59,8 @@ pub struct Procedure {
     pub(super) transaction: Option<Vec<Statement>>,
     /// Whether the procedure consists of exactly one statement, counting those of the procedures that it calls.
     pub(super) is_single: bool,
-    /// Whether the body writes, and is neither one statement nor one transaction.
-    writes_in_steps: bool,
+    /// Whether the body writes, and is neither one statement nor one transaction, so the interpreter must begin one.
+    pub(super) writes_in_steps: bool,
 }
 
 impl Procedure {
@@ -65,7 +69,7 @@ impl Procedure {
     /// Errors: `Syntax` and any other error in the body.
     pub fn compile(routine: Arc<Routine>, schema: &dyn Schema) -> Result<Procedure> {
         let named = |error| with_routine_name(error, &routine);
-        let parsed = parse(&routine, schema)?;
+        let mut parsed = parse(&routine, schema)?;
         let Some(body) = bind_basic(&routine, &parsed, schema).map_err(named)? else {
             let compiled = CompiledBody::new(parsed, BodyKind::General, schema).map_err(named)?;
             return Ok(Self::interpreted(routine, compiled));
@@ -95,6 +99,16 @@ impl Procedure {
             }
             result => Some(result?),
         };
+        if modifiers::has_ignored_modifier(&routine) {
+            if !body.drops_rows {
+                let compiled = CompiledBody::new(parsed, BodyKind::General, schema).map_err(named)?;
+                return Ok(Procedure { basic: Some(body), script, ..Self::interpreted(routine, compiled) });
+            }
+            // PostgreSQL could not run this body, and only the rules of a basic one can.
+            for (variable, parameter) in parsed.variables.iter_mut().zip(&routine.parameters) {
+                variable.ty = VariableType::Scalar(plain_type(parameter.ty));
+            }
+        }
         let writes_in_steps = transaction.is_none() && counts.writes > 0 && !is_single;
         let compiled = CompiledBody::new(parsed, BodyKind::Basic, schema)?;
         Ok(Procedure { routine, compiled, basic: Some(body), script, transaction, is_single, writes_in_steps })
@@ -102,8 +116,22 @@ impl Procedure {
 
     /// The type in which an argument or a result of a declared type is passed between a CALL and the body.
     pub(crate) fn passed_type(&self, declared: ColumnType, schema: &dyn Schema) -> ColumnType {
-        let is_exact = self.basic.is_none() && self.routine.rules.is_some_and(SqlRules::uses_binder);
-        if is_exact && schema.uses_binder() { with_all_digits(declared) } else { declared }
+        match self.passes_exact_values(schema) {
+            true if self.routine.ignores_modifiers() => modifiers::without_modifier(declared),
+            true => with_all_digits(declared),
+            false => declared,
+        }
+    }
+
+    fn passes_exact_values(&self, schema: &dyn Schema) -> bool {
+        let is_general = self.compiled.kind == BodyKind::General;
+        is_general && self.routine.rules.is_some_and(SqlRules::uses_binder) && schema.uses_binder()
+    }
+
+    /// Converts the arguments of a CALL for the script. Returns false, and changes none, if the script would give other
+    /// results than the interpreter.
+    pub(super) fn convert_for_script(&self, script: &Script, arguments: &mut [Value], schema: &dyn Schema) -> bool {
+        !self.passes_exact_values(schema) || script.served_arguments.convert(&self.routine, arguments)
     }
 
     /// A routine that only the interpreter can run.
@@ -129,12 +157,8 @@ impl Procedure {
         } else {
             Rules::of_query(schema).without_binder()
         };
-        self.script.as_ref().filter(|script| script.follows(rules))
-    }
-
-    /// Whether the body is interpreted and writes, so that the interpreter must begin a transaction.
-    pub(super) fn needs_transaction(&self, schema: &dyn Schema) -> bool {
-        self.writes_in_steps && self.script_for(schema).is_none()
+        let serves_caller = |script: &Script| script.served_arguments != ServedArguments::None || !schema.uses_binder();
+        self.script.as_ref().filter(|script| serves_caller(script) && script.follows(rules))
     }
 }
 
@@ -285,7 +309,7 @@ pub(super) fn no_rows_error() -> Error {
 
 /// Converts an argument to its parameter's type.
 pub(super) fn coerce_argument(value: Value, name: &str, ty: ColumnType) -> Result<Value> {
-    coerce_variable(value, ty).map_err(|mut error| {
+    coerce_variable(value, if ty == ANY_CHAR { ColumnType::Text } else { ty }).map_err(|mut error| {
         error.message = format!("parameter \"{name}\": {}", error.message);
         error
     })

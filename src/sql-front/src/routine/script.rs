@@ -6,6 +6,7 @@
 use super::compiled::Variants;
 use crate::body::raise::{RaiseOption, raised_error};
 use crate::dml::coerce_to_column;
+use crate::routine::modifiers::ServedArguments;
 use crate::routine::{coerce_variable, no_rows_error, unpadded};
 use crud::wire::{self, OpKind};
 use crud::{Layout, RowWriter, update};
@@ -52,6 +53,7 @@ pub struct Script {
     pub(crate) creation_error: Option<Error>,
     /// The expressions that have the rules of their creator's protocol.
     pub(super) expressions: Vec<SqlExpression>,
+    pub(super) served_arguments: ServedArguments,
     /// The cached results of `follows`.
     followed_rules: Variants<(Rules, bool)>,
 }

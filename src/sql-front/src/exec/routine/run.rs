@@ -2,7 +2,7 @@
 
 use super::interpreter::{ExpressionCache, Interpreter};
 use super::scope::RoutineEntry;
-use crate::body::datum::Scalar;
+use crate::body::datum::{ANY_CHAR, Scalar};
 use crate::dml::{SourceCasts, parse_timestamptz_columns};
 use crate::exec::Execution;
 use crate::expand::overloads::resolve_procedure;
@@ -62,12 +62,14 @@ impl Execution<'_> {
     async fn run_procedure(
         &self,
         procedure: &Procedure,
-        arguments: Vec<Value>,
+        mut arguments: Vec<Value>,
         definitions: u64,
     ) -> Result<StatementResult> {
         let routine = &procedure.routine;
         let schema = self.cluster.schema();
-        let Some(script) = procedure.script_for(&*schema).filter(|_| !schema.has_draft()) else {
+        let script = procedure.script_for(&*schema).filter(|_| !schema.has_draft());
+        let Some(script) = script.filter(|script| procedure.convert_for_script(script, &mut arguments, &*schema))
+        else {
             return self.interpret(procedure, arguments).await;
         };
         let again = (procedure.is_single && script.inserts_several_rows()).then(|| arguments.clone());
@@ -123,14 +125,17 @@ impl Execution<'_> {
     ) -> BoxFuture<'s, Result<StatementResult>> {
         Box::pin(async move {
             let scope = self.enter_routine(&procedure.routine, RoutineEntry::Procedure).await?;
-            if procedure.needs_transaction(&*self.cluster.schema()) {
+            if procedure.writes_in_steps {
                 scope.execution("", &[]).require_transaction().await?;
             }
             let mut cache = ExpressionCache::default();
             let mut interpreter = Interpreter::new(self, &scope, procedure, &mut cache);
             let passed = |ty| procedure.passed_type(ty, &*self.cluster.schema());
-            let typed = arguments.into_iter().zip(procedure.routine.inputs());
-            interpreter.set_typed_arguments(typed.map(|(value, it)| Scalar::new(value, passed(it.ty))))?;
+            let typed = arguments.into_iter().zip(procedure.routine.inputs()).map(|(value, it)| match passed(it.ty) {
+                ANY_CHAR => Scalar::new(value, ColumnType::Text),
+                ty => Scalar::new(value, ty),
+            });
+            interpreter.set_typed_arguments(typed)?;
             match &procedure.transaction {
                 Some(statements) => interpreter.run_as_transaction(statements).await.map(StatementResult::Count),
                 None => interpreter.run_procedure(passed).await,

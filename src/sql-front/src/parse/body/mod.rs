@@ -101,13 +101,17 @@ fn parse_routine(
     Ok(parser.finish(block))
 }
 
-/// As in PostgreSQL, the parameters of a function have no length or scale. Those of a procedure do.
+/// As in PostgreSQL, parameters have no length or scale, except those of a procedure that does not ignore them.
 fn parameter_type(ty: ColumnType, routine: &Routine) -> DeclaredType {
     match (ty, routine.kind) {
-        (ColumnType::Char { .. }, _) if routine.keeps_padding() => plain_type(ANY_CHAR),
+        (ColumnType::Char { .. }, _) if routine.ignores_modifiers() => plain_type(ANY_CHAR),
         (ColumnType::Char { .. }, RoutineKind::Function) => plain_type(ColumnType::Text),
+        (ColumnType::Array(_), _) if routine.ignores_modifiers() => match ty.scalar() {
+            ColumnType::Char { .. } => plain_type(ColumnType::Text.array()),
+            element => plain_type(unconstrained_type(element).ty.array()),
+        },
         (_, RoutineKind::Function) => unconstrained_type(ty),
-        _ if ty == PLAIN_NUMERIC => unconstrained_type(ty),
+        _ if ty == PLAIN_NUMERIC || routine.ignores_modifiers() => unconstrained_type(ty),
         _ => plain_type(ty),
     }
 }

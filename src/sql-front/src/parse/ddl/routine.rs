@@ -18,7 +18,7 @@ use model::routine::{Language, OnTableClause, Parameter, ParameterMode, Returns,
 use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Result, sqlstate};
 use sql_syntax::printing::to_sql;
-use sql_syntax::types::{LENGTH_MAX, spelling};
+use sql_syntax::types::{LENGTH_MAX, column_type, spelling};
 use sql_syntax::walk::{self, ReadingVisitor};
 use sqlparser::ast::{Expr, Query, Value, ValueWithSpan};
 use sqlparser::parser::Parser;
@@ -153,7 +153,7 @@ struct Signature {
     /// See `DeferredDefinition::column_types`.
     column_types: Vec<(usize, ColumnReference)>,
     type_count: usize,
-    /// Whether it is that of a function for which `Routine::keeps_padding` will hold.
+    /// Whether it is that of a function for which `Routine::ignores_modifiers` will hold.
     ignores_lengths: bool,
 }
 
@@ -193,11 +193,7 @@ impl Signature {
             parameter.default = Some(model::Value::Null);
         } else if let Some(mut default) = default {
             let is_type_known = !matches!(written.ty, WrittenType::OfColumn(_));
-            let ty = match parameter.ty {
-                ColumnType::Char { .. } | ColumnType::Varchar { .. } if self.ignores_lengths => ColumnType::Text,
-                declared if source.rules.has_wide_numbers() => exact_default_type(declared),
-                declared => declared,
-            };
+            let ty = if source.rules.has_wide_numbers() { default_type(parameter.ty, &default) } else { parameter.ty };
             match is_type_known.then(|| compile_default(&default, ty, AllowedSteps::Sql(source.rules))) {
                 Some(Ok(DefaultDraft::Constant(value))) => parameter.default = Some(value),
                 Some(Err(error)) if is_invalid_value(&error) => return Err(error),
@@ -268,6 +264,21 @@ fn row_type_of_parameter(source: &StatementParser, written: &WrittenParameter) -
         return Ok(Some(source.resolve_name(NameKind::Relation, name)?.text).filter(|name| source.is_relation(name)));
     }
     Ok(None)
+}
+
+/// The type of a constant default since format 23, which no declared length or scale changes.
+fn default_type(declared: ColumnType, default: &Expr) -> ColumnType {
+    match (declared.scalar(), default) {
+        (ColumnType::Char { .. } | ColumnType::Varchar { .. }, _) if declared.element().is_some() => {
+            ColumnType::Text.array()
+        }
+        // A text would lose the padding of this cast.
+        (ColumnType::Char { .. }, Expr::Cast { data_type, .. }) => {
+            column_type(data_type).ok().filter(|ty| matches!(ty, ColumnType::Char { .. })).unwrap_or(ColumnType::Text)
+        }
+        (ColumnType::Char { .. } | ColumnType::Varchar { .. }, _) => ColumnType::Text,
+        _ => exact_default_type(declared),
+    }
 }
 
 fn is_null(expr: &Expr) -> bool {

@@ -149,8 +149,9 @@ impl<'a> Interpreter<'a> {
     /// Assigns the arguments, one for each input parameter.
     pub fn set_arguments(&mut self, arguments: Vec<Value>) -> Result<()> {
         let routine = self.routine;
-        let passed =
-            |ty| if matches!(ty, ColumnType::Char { .. }) && routine.keeps_padding() { ColumnType::Text } else { ty };
+        let passed = |ty| {
+            if matches!(ty, ColumnType::Char { .. }) && routine.ignores_modifiers() { ColumnType::Text } else { ty }
+        };
         let typed = arguments.into_iter().zip(routine.inputs()).map(|(value, it)| Scalar::new(value, passed(it.ty)));
         self.set_typed_arguments(typed)
     }

@@ -200,12 +200,12 @@ impl Interpreter<'_> {
     }
 
     fn result_value(&self, scalar: Scalar, ty: ColumnType) -> Result<Value> {
-        if !self.result.is_operand {
+        if !self.result.is_operand && ty != ANY_CHAR {
             return as_column(self.assigned_value(scalar, &plain_type(ty))?, ty);
         }
         let declared = match scalar.value {
             _ if ty != PLAIN_NUMERIC && keeps_modifiers(self.routine) => plain_type(ty),
-            _ if matches!(ty, ColumnType::Char { .. }) && self.routine.keeps_padding() => plain_type(ANY_CHAR),
+            _ if matches!(ty, ColumnType::Char { .. }) && self.routine.ignores_modifiers() => plain_type(ANY_CHAR),
             // The binder's queries give a quotient more places than a variable would keep.
             Value::Decimal(number)
                 if number.scale > PADDED_SCALE

@@ -30,7 +30,7 @@ mod scope;
 pub mod writes;
 
 pub use domains::Domain;
-pub use errors::AMBIGUOUS_PARAMETER;
+pub use errors::{AMBIGUOUS_PARAMETER, WINDOWING_ERROR};
 pub use inlining::RoutineBody;
 pub use overloads::{ResultShape, RoutineDescription, RoutineParameter};
 pub use queries::ViewDescription;

@@ -45,6 +45,16 @@ use sql_syntax::Name;
 use sql_syntax::position::error_at;
 use std::sync::Arc;
 
+/// The errors of a script for what only a query has: some functions, aggregates, windows and whole rows. If the query
+/// is wrong too, the check of the body reports that.
+const QUERY_ONLY_ERRORS: [&str; 5] = [
+    sqlstate::UNDEFINED_FUNCTION,
+    sqlstate::GROUPING_ERROR,
+    binder::WINDOWING_ERROR,
+    sqlstate::UNDEFINED_COLUMN,
+    sqlstate::UNDEFINED_TABLE,
+];
+
 /// A procedure or an interpreted function, ready to be called at one version of the schema.
 #[derive(Debug)]
 pub struct Procedure {
@@ -90,9 +100,8 @@ impl Procedure {
                 None
             }
             Err(error) if error.code == Code::Unsupported => None,
-            // A script lacks the functions that only the binder has.
             Err(error)
-                if error.sqlstate() == sqlstate::UNDEFINED_FUNCTION
+                if QUERY_ONLY_ERRORS.contains(&error.sqlstate())
                     && routine.rules.is_some_and(SqlRules::uses_binder) =>
             {
                 None

@@ -209,9 +209,7 @@ impl State {
         if self.format < crate::op::FORMAT_14 && format >= crate::op::FORMAT_14 && !self.access.is_initial() {
             self.access.make_mut().withhold_temporary();
         }
-        if self.format < crate::op::FORMAT_WITH_DRAFTS && format >= crate::op::FORMAT_WITH_DRAFTS {
-            self.access.make_mut().keep_autocommit_before_ddl(self.version + 1);
-        }
+        self.access.make_mut().keep_earlier_defaults(self.format, format, self.version + 1);
         let reaches_17 = self.format < crate::op::FORMAT_17 && format >= crate::op::FORMAT_17;
         self.record_rules_of_format_10(format);
         self.format = format;

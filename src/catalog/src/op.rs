@@ -63,6 +63,8 @@ pub const FORMAT_WITH_SORT_KEYS: Format = Format(21);
 pub const FORMAT_WITH_BINDER: Format = Format(22);
 /// Columns of NUMERIC with any number of digits, and infinite dates and timestamps.
 pub const FORMAT_WITH_WIDE_NUMBERS: Format = Format(23);
+/// Cluster format version 24. `docs/architecture/catalog.md` lists what it adds.
+pub const FORMAT_24: Format = Format(24);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -19,6 +19,8 @@ pub struct Dialect {
     pub escapes_bytes: bool,
     /// Whether `IntervalStyle` is `iso_8601`.
     pub has_iso_intervals: bool,
+    /// Whether `picodata.returning_joined_columns` is off.
+    pub omits_joined_columns: bool,
 }
 
 impl Dialect {
@@ -28,9 +30,11 @@ impl Dialect {
 
     /// Appends the dialect to the key of a cached plan. The text is unique to the dialect, and is never empty.
     pub fn write_key(self, key: &mut String) {
-        let Self { time_zone, date_order, rounds_floats, escapes_bytes, has_iso_intervals } = self;
-        let styles = u8::from(rounds_floats) | u8::from(escapes_bytes) << 1 | u8::from(has_iso_intervals) << 2;
-        key.push(char::from(b'0' + styles + 8 * date_order.map_or(0, |order| order as u8 + 1)));
+        let Self { time_zone, date_order, rounds_floats, escapes_bytes, has_iso_intervals, omits_joined_columns } =
+            self;
+        let flags = [rounds_floats, escapes_bytes, has_iso_intervals, omits_joined_columns];
+        let flags = flags.into_iter().fold(0, |bits, flag| bits << 1 | u8::from(flag));
+        key.push(char::from(b'0' + flags + 16 * date_order.map_or(0, |order| order as u8 + 1)));
         if !time_zone.is_utc() {
             // Writing to a string cannot fail.
             _ = write!(key, "{time_zone}");

@@ -39,9 +39,9 @@ impl Rules {
             (false, true) => SqlRules::FORMAT_11,
             (false, false) => SqlRules::FORMAT_10,
         };
-        // The text formats of results change no value in SQL.
-        let session = schema.dialect().unwrap_or_default();
-        let dialect = Dialect { rounds_floats: false, escapes_bytes: false, has_iso_intervals: false, ..session };
+        // The other settings change no value of an expression.
+        let Dialect { time_zone, date_order, .. } = schema.dialect().unwrap_or_default();
+        let dialect = Dialect { time_zone, date_order, ..Dialect::default() };
         Self { recorded: Some(SqlRules { is_postgres: schema.has_postgres_types(), ..rules }), dialect }
     }
 

@@ -48,7 +48,7 @@ impl PrivilegeCollector<'_> {
             Statement::Update(update) => self.update(update),
             Statement::Delete(delete) => self.delete(delete),
             Statement::Compound(compound) => {
-                let definitions = Definitions::new(compound);
+                let definitions = Definitions::new(compound, self.schema);
                 (0..compound.parts.len()).try_for_each(|at| self.statement(&definitions.statement(at)?))
             }
             Statement::Transaction { statements, .. } => {

@@ -34,7 +34,7 @@ pub use authorize::AuthorizedTables;
 pub use databases::Database;
 pub use default_privileges::{DefaultPrivileges, DefaultScope};
 pub use roles::{LOGINS_MAX, ROLES_MAX};
-pub use session_defaults::{AUTOCOMMIT_BEFORE_DDL, SessionDefaults, SessionScope};
+pub use session_defaults::{SessionDefaults, SessionScope, earlier_defaults};
 
 /// An object that has an owner and on which privileges are granted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -3,8 +3,10 @@
 //! The catalog does not know the parameters: the statement checks a value before it is proposed.
 
 use super::{Access, Identity, Object};
+use crate::op::{FORMAT_24, FORMAT_WITH_DRAFTS};
 use crate::shared::Shared;
 use model::access::{ADMIN, ROLE_ID_FIRST};
+use model::format::Format;
 use model::session_defaults::{Assignment, SessionDefaultsChange};
 use model::{Code, Error, Result, RoleId};
 use serde::{Deserialize, Serialize};
@@ -13,7 +15,17 @@ use std::collections::BTreeMap;
 /// The limit on the names and values of one scope, together. Every user may set its own.
 const SCOPE_BYTES_MAX: usize = 8 << 10;
 
-pub const AUTOCOMMIT_BEFORE_DDL: &str = "picodata.autocommit_before_ddl";
+/// The defaults that a format has changed: that format, the parameter, and its value before.
+const EARLIER_DEFAULTS: [(Format, &str, &str); 2] = [
+    (FORMAT_WITH_DRAFTS, "picodata.autocommit_before_ddl", "on"),
+    (FORMAT_24, "picodata.returning_joined_columns", "off"),
+];
+
+/// The names and values of the parameters whose default at a format differs from that at a later one.
+pub fn earlier_defaults(old: Format, new: Format) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let changed = EARLIER_DEFAULTS.into_iter().filter(move |(format, ..)| old < *format && *format <= new);
+    changed.map(|(_, name, value)| (name, value))
+}
 
 /// The sessions that a list of parameters applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -43,12 +55,23 @@ impl SessionScope {
 }
 
 impl Access {
-    /// Stores the default of the releases before format 18, on which the programs of such a database may rely.
-    pub(crate) fn keep_autocommit_before_ddl(&mut self, version: u64) {
+    /// Stores the defaults of an old format in each database, because its programs may rely on them.
+    pub(crate) fn keep_earlier_defaults(&mut self, old: Format, new: Format, version: u64) {
+        let (current, all) = (self.database.id, Vec::from_iter(self.databases().map(|database| database.id)));
+        for (name, value) in earlier_defaults(old, new) {
+            for id in &all {
+                self.enter(*id);
+                self.keep_default(name, value, version);
+            }
+        }
+        self.enter(current);
+    }
+
+    fn keep_default(&mut self, name: &str, value: &str, version: u64) {
         let mut for_all = self.session_defaults.iter().filter(|(scope, _)| scope.role.is_none()).flat_map(|(_, it)| it);
-        if for_all.all(|(name, _)| name != AUTOCOMMIT_BEFORE_DDL) {
+        if for_all.all(|(known, _)| known != name) {
             let list = self.session_defaults.make_mut().entry(SessionScope { role: None, is_in_database: true });
-            list.or_default().push((AUTOCOMMIT_BEFORE_DDL.into(), "on".into()));
+            list.or_default().push((name.into(), value.into()));
             self.version = version;
         }
     }

@@ -26,7 +26,7 @@ pub use table::RestoredTable;
 
 use crate::Access;
 use crate::apply::{Change, Changes, conflict};
-use crate::op::{FORMAT_WITH_DRAFTS, Op};
+use crate::op::Op;
 use crate::programs::ProgramChange;
 use crate::schema::TABLE_ID_FIRST;
 use crate::schema::tables::Tables;
@@ -420,9 +420,7 @@ impl State {
         let access = self.access.make_mut();
         (access.version, access.logins_version) = (version, version);
         access.roles.entry(ADMIN).and_modify(|admin| admin.make_mut().verifier = verifier);
-        if backup.format < FORMAT_WITH_DRAFTS && self.format >= FORMAT_WITH_DRAFTS {
-            access.keep_autocommit_before_ddl(version);
-        }
+        access.keep_earlier_defaults(backup.format, self.format, version);
         // A backup of an older format has no owners for the sequences of columns.
         for (sequence, table) in self.tables_of_sequences() {
             self.give_sequence_to_owner_of(sequence, table);

@@ -79,8 +79,8 @@ fn open_session(new: NewSession) -> Result<OpenedSession> {
     }
     let (client, secret) = (Arc::clone(&registration.client), registration.secret);
     // The behaviour of a session must not change when the format is raised.
-    if state.format < catalog::op::FORMAT_WITH_DRAFTS {
-        client.variables().set_stored_default(catalog::access::AUTOCOMMIT_BEFORE_DDL, "on", "default")?;
+    for (name, value) in catalog::access::earlier_defaults(state.format, model::format::Format::NEWEST) {
+        client.variables().set_stored_default(name, value, "default")?;
     }
     for (scope, (name, value)) in state.access.session_defaults_of(role) {
         // A value that is no longer valid, such as a time zone that this machine lacks, must not lock the user out.

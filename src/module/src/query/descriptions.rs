@@ -54,6 +54,7 @@ fn key(session: &Session, access_version: u64, given: &[Type], kind: impl Iterat
     _ = write!(key, "{access_version},");
     std::iter::once(session.user()).chain(given.iter().map(|ty| ty.0)).for_each(|id| _ = write!(key, "{id},"));
     key.push_str(&search_path::path_key(session).unwrap_or_default());
+    key.extend(session.client_session().filter(|it| it.variables().current().omits_joined_columns).map(|_| '*'));
     key.extend(kind);
     key + text
 }

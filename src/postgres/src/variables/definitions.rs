@@ -134,6 +134,8 @@ pub static DEFINITIONS: &[Definition] = &[
         "The memory limit of a query on each instance."),
     define("picodata.replica_staleness_max", TIMEOUT, "0", Any,
         "If not 0, analytical queries run on replicas whose rows are at most this old."),
+    define("picodata.returning_joined_columns", Boolean, "on", Any,
+        "Whether RETURNING * includes the columns of FROM and USING."),
     define("picodata.rows_max", COUNT, "0", Any, "The most rows that a result may have."),
     define("picodata.shuffle", Enum(&["auto", "always", "never"]), "auto", Any,
         "When joins, groups and windows send rows between replicasets."),

@@ -46,6 +46,8 @@ pub struct TypedVariables {
     pub bytea_escape: bool,
     /// Whether `IntervalStyle` is `iso_8601`.
     pub has_iso_intervals: bool,
+    /// Whether `RETURNING *` leaves out the columns of FROM and USING.
+    pub omits_joined_columns: bool,
     /// The lowest severity of the notices that the client wants; None if it wants none.
     pub severity_min: Option<Severity>,
 }
@@ -75,6 +77,7 @@ impl Default for TypedVariables {
             extra_float_digits: 1,
             bytea_escape: false,
             has_iso_intervals: false,
+            omits_joined_columns: false,
             severity_min: Some(Severity::Notice),
         }
     }
@@ -112,6 +115,7 @@ impl TypedVariables {
             rounds_floats: self.extra_float_digits < 1,
             escapes_bytes: self.bytea_escape,
             has_iso_intervals: self.has_iso_intervals,
+            omits_joined_columns: self.omits_joined_columns,
         }
     }
 
@@ -134,6 +138,7 @@ impl TypedVariables {
             }
             "picodata.executor" => self.executor = ExecutorChoice::from_name(text).unwrap_or_default(),
             "picodata.memory_max" => self.memory_bytes_max = limit.map_or(usize::MAX, |kib| kib << 10),
+            "picodata.returning_joined_columns" => self.omits_joined_columns = text == "off",
             "picodata.rows_max" => self.rows_max = limit.unwrap_or(usize::MAX),
             "picodata.replica_staleness_max" => self.replica_staleness_max = timeout,
             "picodata.shuffle" => self.shuffle = ShuffleChoice::from_name(text).unwrap_or_default(),

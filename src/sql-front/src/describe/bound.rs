@@ -194,7 +194,8 @@ impl Describer<'_> {
         let Some(items) = returning else { return Ok(None) };
         let query = select(items.clone(), vec![target(table, alias)], None);
         let (definition, qualifier) = (self.names.schema.table(&table.text), &alias.as_ref().unwrap_or(table).text);
-        self.query(Box::new(with_extra_sources(query, statement, definition.as_deref(), qualifier))).map(Some)
+        self.query(Box::new(with_extra_sources(query, statement, definition.as_deref(), qualifier, self.names.schema)))
+            .map(Some)
     }
 
     /// Locking clauses do not affect any type, and the execution checks them.
@@ -216,7 +217,7 @@ impl Describer<'_> {
     }
 
     fn compound(&mut self, compound: &Compound) -> Result<Fields> {
-        let (definitions, mut last) = (Definitions::new(compound), None);
+        let (definitions, mut last) = (Definitions::new(compound, self.names.schema), None);
         for at in 0..compound.parts.len() {
             last = self.statement(&definitions.statement(at)?)?;
         }

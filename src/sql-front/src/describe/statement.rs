@@ -133,11 +133,17 @@ impl<'s> StatementQueries<'s> {
         let qualifier = &known_as.as_ref().unwrap_or(table).text;
         let query = select(items.clone(), vec![target(table, qualifier)], None);
         let definition = self.schema.table(&table.text);
-        self.add_output(Box::new(with_extra_sources(query, statement, definition.as_deref(), qualifier)))
+        self.add_output(Box::new(with_extra_sources(
+            query,
+            statement,
+            definition.as_deref(),
+            qualifier,
+            &**self.schema,
+        )))
     }
 
     fn add_compound(&mut self, compound: &Compound) -> Result<()> {
-        let definitions = Definitions::new(compound);
+        let definitions = Definitions::new(compound, &**self.schema);
         for at in 0..compound.parts.len() {
             self.add_statement(&definitions.statement(at)?)?;
             if compound.is_merge || compound.parts[at].alias.is_some() {

@@ -29,6 +29,7 @@ mod defaults;
 mod effects;
 mod extra_columns;
 mod insert;
+mod joined_wildcards;
 mod literal_rows;
 mod moved;
 mod parts;

@@ -1,6 +1,7 @@
 //! Rewrites UPDATE and DELETE as queries that return the rows to change and their new values.
 
 use crate::dml::defaults::check_assigned;
+use crate::dml::joined_wildcards::JoinedItems;
 use crate::dml::moved::rekey_if_key_changed;
 use crate::dml::returning::Returning;
 use crate::dml::{
@@ -204,8 +205,13 @@ impl DmlExecution<'_> {
         });
         let values: Vec<Expr> = values.collect();
         let qualifier = parts.alias.unwrap_or(parts.table);
+        let (mut with, mut others) = (parts.with.cloned(), parts.others.to_vec());
+        substitute(&mut with, self.params);
+        substitute(&mut others, self.params);
+        let joined = JoinedItems { engine: self.engine, schema, with: with.as_ref(), from: &others };
         let returning =
-            parts.returning.map(|items| Returning::new(items, &table, &qualifier.text, self.params)).transpose()?;
+            |items| Returning::new(&joined.expand(items, &qualifier.text)?, &table, &qualifier.text, self.params);
+        let returning = parts.returning.map(returning).transpose()?;
         let mut read = match moves {
             // A change of the primary key reinserts the row, so all other columns are read.
             true => (0..table.columns.len()).filter(|at| !table.primary_key.contains(at)).collect(),
@@ -223,14 +229,9 @@ impl DmlExecution<'_> {
         if parts.with.is_some() {
             views::qualify(&mut from[0].relation, &table.name);
         }
-        for other in parts.others {
-            let mut other = other.clone();
-            substitute(&mut other, self.params);
-            from.push(other);
-        }
+        from.extend(others);
         let mut query = query_of(items.collect(), from, selection.clone());
-        query.with = parts.with.cloned();
-        substitute(&mut query.with, self.params);
+        query.with = with;
         let set = matches!(statement, Statement::Update(_)).then_some(set);
         let (qualifier, is_joined) = (qualifier.text.clone(), !parts.others.is_empty());
         let columns = ChangeColumns { read, set };

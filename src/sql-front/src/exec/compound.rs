@@ -61,7 +61,8 @@ impl Execution<'_> {
     ///
     /// Errors: name errors; `Unsupported` if the actions of a MERGE might disagree on which of them a row belongs to.
     fn check_unused_queries(&self, compound: &Compound, order: &[usize]) -> Result<()> {
-        let (schema, definitions) = (self.cluster.schema(), Definitions::new(compound));
+        let schema = self.cluster.schema();
+        let definitions = Definitions::new(compound, &*schema);
         let action_count = compound.parts.iter().filter(|part| part.alias.is_none() && part.is_change()).count();
         for at in (0..compound.parts.len()).filter(|at| !order.contains(at)) {
             if let Statement::Query(query) = definitions.statement(at)? {
@@ -89,7 +90,8 @@ impl Execution<'_> {
         order: &[usize],
         pending: &mut PendingWrites,
     ) -> Result<Option<RowSet>> {
-        let (mut definitions, mut result, mut bytes) = (Definitions::new(compound), None, 0);
+        let schema = self.cluster.schema();
+        let (mut definitions, mut result, mut bytes) = (Definitions::new(compound, &*schema), None, 0);
         for &at in order {
             let (is_main, read_count) = (compound.parts[at].alias.is_none(), compound.read_count(at));
             let statement = definitions.statement(at)?;
@@ -195,7 +197,8 @@ impl Execution<'_> {
 
     /// Returns the plans of the main statement and of each change, in their order. A RETURNING has no rows in them.
     pub(super) async fn explain_compound(&self, compound: &Compound) -> Result<Vec<String>> {
-        let (definitions, order, mut lines) = (Definitions::new(compound), compound.order(), Vec::new());
+        let schema = self.cluster.schema();
+        let (definitions, order, mut lines) = (Definitions::new(compound, &*schema), compound.order(), Vec::new());
         self.check_unused_queries(compound, &order)?;
         for at in order {
             let part = &compound.parts[at];

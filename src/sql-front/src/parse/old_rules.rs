@@ -1,8 +1,10 @@
 //! Rewrites the SQL of a view or a routine, so that it keeps its meaning within a query that has other rules.
 //!
-//! Regular expressions keep their dialect, and before format 11 JSONB is JSON. All else follows the query.
+//! Regular expressions keep their dialect, and before format 11 JSONB is JSON. Without the binder's rules,
+//! `RETURNING *` has only the changed table. All else follows the query.
 
 use crate::statement::Statement;
+use crate::statement::returning::omit_joined_columns;
 use crate::statement::traversal::walk_whole_statement;
 use model::rules::SqlRules;
 use model::{Result, Routine};
@@ -20,6 +22,9 @@ pub(crate) fn rules_of_body(routine: &Routine) -> Option<SqlRules> {
 pub(crate) fn keep_meaning(mut statement: Statement, rules: Option<SqlRules>) -> Result<Statement> {
     if let Some(rules) = rules {
         walk_whole_statement(&mut statement, &mut Adapter { rules, marks_patterns: true })?;
+        if !rules.uses_binder() {
+            omit_joined_columns(&mut statement);
+        }
     }
     Ok(statement)
 }

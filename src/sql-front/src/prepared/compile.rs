@@ -14,6 +14,7 @@ use crate::params::substitute;
 use crate::parse::Parsed;
 use crate::parse::shadowing;
 use crate::rights::required_rights;
+use crate::statement::returning::has_joined_wildcard;
 use crate::statement::{Insert, InsertSource, OnConflict, Statement};
 use crate::submission::is_task_insert;
 use crate::triggered::fires_triggers;
@@ -110,6 +111,10 @@ fn check_target(table: &Table) -> Result<()> {
     }
 }
 
+fn extra_columns_error() -> model::Error {
+    unsupported("its RETURNING reads columns that the table does not have")
+}
+
 /// Whether an INSERT into these columns may need a default that runs as a query.
 fn takes_queried_default(insert: &Insert, table: &Table, columns: &[usize]) -> bool {
     let mut queried = (0..table.columns.len()).filter(|at| table.columns[*at].queried_default().is_some());
@@ -120,6 +125,7 @@ impl Compiler<'_> {
     fn action(&self, statement: &Statement) -> Result<Action> {
         match statement {
             _ if fires_triggers(statement, &**self.schema) => Err(unsupported("it fires triggers")),
+            _ if has_joined_wildcard(statement, &**self.schema) => Err(extra_columns_error()),
             _ if dml::RowByRow::of(statement, self.dml, &**self.schema).is_some() => {
                 Err(unsupported("a VOLATILE function must see the rows that it writes"))
             }
@@ -185,7 +191,7 @@ impl Compiler<'_> {
 
     fn returning(&self, returning: &dml::Returning) -> Result<Returning> {
         if !returning.extra.is_empty() {
-            return Err(unsupported("its RETURNING reads columns that the table does not have"));
+            return Err(extra_columns_error());
         }
         let positions = returning.positions();
         if let Some(columns) = returning.plain_columns() {

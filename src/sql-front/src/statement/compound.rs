@@ -7,6 +7,7 @@ use crate::statement::returning::with_extra_sources;
 use crate::statement::traversal::walk_whole_statement;
 use crate::statement::{Delete, Statement, Update};
 use model::{Code, Error, Result, Value, sqlstate};
+use sql_cluster::Schema;
 use sql_syntax::parts::{attach_with, select, table};
 use sql_syntax::walk::{self, RewritingVisitor};
 use sql_syntax::{Name, PUBLIC_SCHEMA, fold_case, literal};
@@ -154,12 +155,13 @@ impl RewritingVisitor for TableNames {
 /// has the columns of its RETURNING and no rows.
 pub(crate) struct Definitions<'c> {
     compound: &'c Compound,
+    schema: &'c dyn Schema,
     rows: Vec<Option<Box<Query>>>,
 }
 
 impl<'c> Definitions<'c> {
-    pub fn new(compound: &'c Compound) -> Self {
-        Self { compound, rows: vec![None; compound.parts.len()] }
+    pub fn new(compound: &'c Compound, schema: &'c dyn Schema) -> Self {
+        Self { compound, schema, rows: vec![None; compound.parts.len()] }
     }
 
     /// Makes a WITH query stand for a query of its rows.
@@ -220,7 +222,7 @@ impl<'c> Definitions<'c> {
                 let (changed, known_as, returning) = part.target()?;
                 let from = table(&[PUBLIC_SCHEMA, changed.text.as_str()], &known_as.text);
                 let query = select(returning?.to_vec(), vec![from], Some(literal::expression(&Value::Boolean(false))));
-                Box::new(with_extra_sources(query, &part.statement, None, &known_as.text))
+                Box::new(with_extra_sources(query, &part.statement, None, &known_as.text, self.schema))
             }
         };
         let (alias, closing_paren_token) = (part.alias.clone()?, AttachedToken::empty());

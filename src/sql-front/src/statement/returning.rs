@@ -1,8 +1,9 @@
 //! The columns that RETURNING reads besides those of the changed table: those of FROM and USING, and `xmax` in an
 //! INSERT, by which clients tell updated rows from inserted ones.
 
-use crate::statement::Statement;
+use crate::statement::{Delete, Statement, Update};
 use model::{Result, Table, Value};
+use sql_cluster::Schema;
 use sql_syntax::parts::{self, quoted};
 use sql_syntax::walk::{self, ReadingVisitor};
 use sql_syntax::{fold_case, literal};
@@ -100,18 +101,66 @@ impl ReadingVisitor for Finder<'_> {
     }
 }
 
+/// Builds `relation.*`.
+pub(crate) fn wildcard_of(relation: &str) -> SelectItem {
+    let name = ObjectName::from(vec![quoted(relation)]);
+    SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), Default::default())
+}
+
+/// Whether an item of RETURNING stands for columns of FROM or USING, if the statement has any.
+pub(crate) fn is_joined_wildcard(item: &SelectItem, qualifier: &str, schema: &dyn Schema) -> bool {
+    match item {
+        _ if !schema.uses_binder() => false,
+        SelectItem::Wildcard(_) => schema.dialect().is_some_and(|dialect| !dialect.omits_joined_columns),
+        SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
+            name.0.last().and_then(|part| part.as_ident()).is_some_and(|name| fold_case(name).text != qualifier)
+        }
+        _ => false,
+    }
+}
+
+/// Whether the RETURNING of an UPDATE or a DELETE has a wildcard that stands for columns of FROM or USING.
+pub(crate) fn has_joined_wildcard(statement: &Statement, schema: &dyn Schema) -> bool {
+    let (Statement::Update(Update { table, alias, from: others, returning, .. })
+    | Statement::Delete(Delete { table, alias, using: others, returning, .. })) = statement
+    else {
+        return false;
+    };
+    let qualifier = &alias.as_ref().unwrap_or(table).text;
+    !others.is_empty() && returning.iter().flatten().any(|item| is_joined_wildcard(item, qualifier, schema))
+}
+
+/// Makes each `RETURNING *` of a statement mean only the changed table, for any caller.
+pub(crate) fn omit_joined_columns(statement: &mut Statement) {
+    match statement {
+        Statement::Update(Update { table, alias, from: others, returning: Some(items), .. })
+        | Statement::Delete(Delete { table, alias, using: others, returning: Some(items), .. })
+            if !others.is_empty() =>
+        {
+            let wildcards = items.iter_mut().filter(|item| matches!(item, SelectItem::Wildcard(_)));
+            wildcards.for_each(|item| *item = wildcard_of(&alias.as_ref().unwrap_or(table).text));
+        }
+        Statement::Compound(compound) => {
+            compound.parts.iter_mut().for_each(|part| omit_joined_columns(&mut part.statement));
+        }
+        _ => {}
+    }
+}
+
 /// Adds the sources of the extra columns to `SELECT list FROM table`, the query that has the types of RETURNING.
 pub(crate) fn with_extra_sources(
     mut query: Query,
     statement: &Statement,
     table: Option<&Table>,
     qualifier: &str,
+    schema: &dyn Schema,
 ) -> Query {
     let SetExpr::Select(select) = &mut *query.body else { return query };
     let extra = ExtraColumn::find_all(&select.projection, table, qualifier);
+    let reads_others = !extra.is_empty() || has_joined_wildcard(statement, schema);
     let (with, others) = match statement {
-        Statement::Update(update) if !extra.is_empty() => (update.with.clone(), update.from.clone()),
-        Statement::Delete(delete) if !extra.is_empty() => (delete.with.clone(), delete.using.clone()),
+        Statement::Update(update) if reads_others => (update.with.clone(), update.from.clone()),
+        Statement::Delete(delete) if reads_others => (delete.with.clone(), delete.using.clone()),
         Statement::Insert(_) if extra.iter().any(ExtraColumn::is_xmax) => {
             let expr = literal::expression_not_ordinal(&Value::Integer(0));
             let row = parts::select(vec![SelectItem::ExprWithAlias { expr, alias: quoted(XMAX) }], Vec::new(), None);
@@ -119,11 +168,9 @@ pub(crate) fn with_extra_sources(
         }
         _ => return query,
     };
-    // `*` still means the columns of the changed table.
-    for item in &mut select.projection {
-        if let SelectItem::Wildcard(options) = item {
-            let own = SelectItemQualifiedWildcardKind::ObjectName(ObjectName::from(vec![quoted(qualifier)]));
-            *item = SelectItem::QualifiedWildcard(own, options.clone());
+    for item in select.projection.iter_mut().filter(|item| matches!(item, SelectItem::Wildcard(_))) {
+        if matches!(statement, Statement::Insert(_)) || !is_joined_wildcard(item, qualifier, schema) {
+            *item = wildcard_of(qualifier);
         }
     }
     select.from.extend(others);

@@ -41,7 +41,8 @@ impl Execution<'_> {
 impl Firing<'_> {
     /// Returns the result of the main statement.
     async fn run_parts(&mut self, compound: &Compound, order: &[usize]) -> Result<DmlResult> {
-        let (execution, mut definitions, mut bytes) = (self.execution, Definitions::new(compound), 0);
+        let (execution, schema) = (self.execution, self.execution.cluster.schema());
+        let (mut definitions, mut bytes) = (Definitions::new(compound, &*schema), 0);
         let (mut result, mut changes) = (DmlResult { count: 0, returned: None }, Vec::new());
         let last_main = order.iter().copied().rfind(|at| compound.parts[*at].alias.is_none());
         for &at in order {

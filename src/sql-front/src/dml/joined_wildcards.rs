@@ -1,0 +1,138 @@
+//! Writes out the columns of FROM and USING that `*` and `other.*` stand for in RETURNING.
+//!
+//! `UPDATE t SET n = 1 FROM u RETURNING *` becomes `RETURNING t.*, u.id, u.name`. `extra_columns` then supplies their
+//! values, as it does for columns that the statement names.
+
+use crate::queries::QueryEngine;
+use crate::statement::returning::{is_joined_wildcard, wildcard_of};
+use model::{Code, Error, Result};
+use postgres::types::Type;
+use sql_cluster::Schema;
+use sql_syntax::call::builtin_call;
+use sql_syntax::fold_case;
+use sql_syntax::parts::{column, quoted, select};
+use sqlparser::ast::{
+    Expr, JoinConstraint, JoinOperator, ObjectName, Query, SelectItem, SelectItemQualifiedWildcardKind as WildcardKind,
+    TableFactor, TableWithJoins, With,
+};
+
+/// The items of FROM or USING, with values in place of parameters.
+pub(super) struct JoinedItems<'a> {
+    pub engine: &'a dyn QueryEngine,
+    pub schema: &'a dyn Schema,
+    pub with: Option<&'a With>,
+    pub from: &'a [TableWithJoins],
+}
+
+#[derive(Clone)]
+struct JoinedColumn {
+    name: String,
+    value: Expr,
+    is_integer: bool,
+}
+
+type Columns = Vec<JoinedColumn>;
+
+impl JoinedItems<'_> {
+    /// Returns a list whose only wildcards are those of the changed table, which the statement calls `qualifier`.
+    ///
+    /// Errors: name errors; `Unsupported` for a column that no name identifies.
+    pub fn expand(&self, items: &[SelectItem], qualifier: &str) -> Result<Vec<SelectItem>> {
+        let mut expanded = Vec::with_capacity(items.len());
+        for item in items {
+            let columns = match item {
+                _ if self.from.is_empty() || !is_joined_wildcard(item, qualifier, self.schema) => {
+                    expanded.push(item.clone());
+                    continue;
+                }
+                SelectItem::QualifiedWildcard(WildcardKind::ObjectName(name), _) => self.of_name(&last(name))?,
+                _ => {
+                    expanded.push(wildcard_of(qualifier));
+                    self.from.iter().map(|item| self.of_joins(item)).collect::<Result<Vec<_>>>()?.concat()
+                }
+            };
+            expanded.extend(
+                columns.into_iter().map(|it| SelectItem::ExprWithAlias { expr: it.value, alias: quoted(&it.name) }),
+            );
+        }
+        Ok(expanded)
+    }
+
+    fn of_joins(&self, item: &TableWithJoins) -> Result<Columns> {
+        item.joins.iter().try_fold(self.of_factor(&item.relation)?, |left, join| {
+            use JoinOperator as J;
+            let right = || self.of_factor(&join.relation);
+            Ok(match &join.join_operator {
+                J::LeftSemi(_) | J::LeftAnti(_) => left,
+                J::RightSemi(_) | J::RightAnti(_) => right()?,
+                J::Join(on) | J::Inner(on) => merged(left, right()?, on, |left| left.is_integer),
+                J::Left(on) | J::LeftOuter(on) | J::FullOuter(on) => merged(left, right()?, on, |_| false),
+                J::Right(on) | J::RightOuter(on) => merged(left, right()?, on, |_| true),
+                _ => [left, right()?].concat(),
+            })
+        })
+    }
+
+    fn of_factor(&self, factor: &TableFactor) -> Result<Columns> {
+        use TableFactor as F;
+        match factor {
+            F::Table { alias: Some(alias), .. }
+            | F::Function { alias: Some(alias), .. }
+            | F::UNNEST { alias: Some(alias), .. }
+            | F::Derived { alias: Some(alias), .. }
+            | F::NestedJoin { alias: Some(alias), .. } => self.of_name(&fold_case(&alias.name).text),
+            F::Table { name, .. } | F::Function { name, .. } => self.of_name(&last(name)),
+            F::UNNEST { .. } => self.of_name("unnest"),
+            F::NestedJoin { table_with_joins, .. } => self.of_joins(table_with_joins),
+            _ => Err(unnamed_error("an item without an alias")),
+        }
+    }
+
+    fn of_name(&self, relation: &str) -> Result<Columns> {
+        let query = Query { with: self.with.cloned(), ..select(vec![wildcard_of(relation)], self.from.to_vec(), None) };
+        let mut columns = Columns::new();
+        for field in self.engine.describe(self.schema, &query, &mut [])? {
+            if columns.iter().any(|known| known.name == field.name) {
+                return Err(unnamed_error(&format!("two columns \"{}\" in \"{relation}\"", field.name)));
+            }
+            let is_integer = matches!(field.ty, Type::INT2 | Type::INT4 | Type::INT8);
+            columns.push(JoinedColumn { value: column(relation, &field.name), name: field.name, is_integer });
+        }
+        Ok(columns)
+    }
+}
+
+fn last(name: &ObjectName) -> String {
+    name.0.last().and_then(|part| part.as_ident()).map(|name| fold_case(name).text).unwrap_or_default()
+}
+
+/// With USING or NATURAL, each pair of columns becomes one, and these come first. Equal values may differ in their
+/// digits, so it matters which side is preferred. That depends on the join, and on the left column.
+fn merged(
+    mut left: Columns,
+    mut right: Columns,
+    constraint: &JoinConstraint,
+    prefers_right: fn(&JoinedColumn) -> bool,
+) -> Columns {
+    let shared: Vec<String> = match constraint {
+        JoinConstraint::Using(names) => names.iter().map(last).collect(),
+        JoinConstraint::Natural => left.iter().map(|it| it.name.clone()).collect(),
+        JoinConstraint::On(_) | JoinConstraint::None => Vec::new(),
+    };
+    let mut columns = Columns::new();
+    for name in shared {
+        let position = |side: &Columns| side.iter().position(|known| known.name == name);
+        if let Some((in_left, in_right)) = position(&left).zip(position(&right)) {
+            let (left, right) = (left.remove(in_left), right.remove(in_right));
+            let is_integer = left.is_integer && right.is_integer;
+            let pair = if prefers_right(&left) { [right.value, left.value] } else { [left.value, right.value] };
+            columns.push(JoinedColumn { name, value: builtin_call("coalesce", pair), is_integer });
+        }
+    }
+    [columns, left, right].concat()
+}
+
+fn unnamed_error(what: &str) -> Error {
+    let message = format!("a wildcard in RETURNING does not support {what} of FROM or USING");
+    Error::new(Code::Unsupported, message).with_hint("give each item and each of its columns a name of its own")
+}

@@ -216,6 +216,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn supports_format_20(&self) -> bool {
         false
     }
+    /// Whether all instances know the functions that format 24 adds to fragments.
+    fn supports_format_24(&self) -> bool {
+        false
+    }
     /// When the caller's queries shuffle rows between replicasets. Never, until all instances can.
     fn shuffle_choice(&self) -> ShuffleChoice {
         ShuffleChoice::Never

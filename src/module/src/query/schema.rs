@@ -237,6 +237,10 @@ impl Schema for CatalogSchema {
         self.state.format >= catalog::op::FORMAT_20
     }
 
+    fn supports_format_24(&self) -> bool {
+        self.state.format >= catalog::op::FORMAT_24
+    }
+
     fn supports_table_locks(&self) -> bool {
         self.state.format >= catalog::op::FORMAT_WITH_DRAFTS
     }

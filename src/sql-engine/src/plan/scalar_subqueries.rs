@@ -1,5 +1,8 @@
 //! Uncorrelated scalar subqueries. Each runs once, before its statement is optimised, and is replaced by its value. So
-//! `WHERE id = (SELECT max(id) FROM t)` can use an index. A subquery that returns two rows is an error.
+//! `WHERE id = (SELECT max(id) FROM t)` can use an index.
+//!
+//! PostgreSQL runs such a subquery when a row first needs it. So one that fails, as by returning two rows, is replaced by
+//! an expression that raises its error then: `CASE WHEN n > 0 THEN (SELECT 1 / 0) END` succeeds if no `n` is positive.
 
 use crate::plan::server_calls::{is_server_call, plan_calls};
 use crate::plan::unnest::outer_columns_of;
@@ -10,7 +13,12 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Subquery, Values};
 use datafusion::scalar::ScalarValue;
 use generics::{Plan, Tree};
+use model::{Error, Result, sqlstate};
+use sql_functions::errors::to_datafusion_error;
+use sql_functions::functions::deferred_error::deferred_error;
 use std::sync::Arc;
+
+const DATA_EXCEPTION_CLASS: &str = "22";
 
 /// Returns the uncorrelated scalar subqueries of a plan that are not nested in another one. Leaves out those with
 /// calls, which run only if a row reaches them.
@@ -40,16 +48,26 @@ fn find_at_any_depth(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
     Ok(found)
 }
 
-/// Replaces subqueries with their values.
-pub fn replace_with_values(plan: LogicalPlan, values: &[(Subquery, ScalarValue)]) -> DfResult<LogicalPlan> {
+/// Whether the values of a subquery have caused an error, and not the state of the cluster or a limit.
+pub fn can_be_deferred(error: &Error) -> bool {
+    error.sqlstate() == sqlstate::CARDINALITY_VIOLATION || error.sqlstate().starts_with(DATA_EXCEPTION_CLASS)
+}
+
+/// Replaces subqueries with their values or their errors.
+pub fn replace_with_values(plan: LogicalPlan, values: &[(Subquery, Result<ScalarValue>)]) -> DfResult<LogicalPlan> {
     let replaced = plan.transform_up_deep(&mut |node| {
         let names = NamePreserver::new(&node);
+        let needs_constants = matches!(node, LogicalPlan::Limit(_));
         let node = node.map_exprs(&mut |expr| {
             let name = names.save(&expr);
             let expr = expr.transform_up(&mut |part| {
                 let Expr::ScalarSubquery(subquery) = &part else { return Ok(Transformed::no(part)) };
                 Ok(match values.iter().find(|(known, _)| known == subquery) {
-                    Some((_, value)) => Transformed::yes(Expr::Literal(value.clone(), None)),
+                    Some((_, Ok(value))) => Transformed::yes(Expr::Literal(value.clone(), None)),
+                    Some((_, Err(error))) if needs_constants => return Err(to_datafusion_error(error.clone())),
+                    Some((_, Err(error))) => {
+                        Transformed::yes(deferred_error(error, subquery.subquery.schema().field(0).data_type())?)
+                    }
                     None => Transformed::no(part),
                 })
             })?;

@@ -104,7 +104,7 @@ impl CallMaker<'_> {
         for constant in constants {
             let inner = self.make_all(constant.subquery.as_ref().clone()).await?;
             self.running.share_read_views();
-            values.push((constant, self.engine.run_scalar_subquery(self.running, &inner).await?));
+            values.push((constant, Ok(self.engine.run_scalar_subquery(self.running, &inner).await?)));
         }
         replace_with_values(plan, &values).map_err(from_datafusion_error)
     }

@@ -586,10 +586,16 @@ impl Engine {
             running.share_read_views();
             running.has_subquery_values.store(true, Ordering::Relaxed);
             let mut values = Vec::with_capacity(subqueries.len());
-            let mut bytes = 0_usize;
+            let (mut bytes, can_defer) = (0_usize, running.site.schema.supports_format_24());
             for subquery in subqueries {
                 let inner = self.inline_scalar_subqueries(running, subquery.subquery.as_ref().clone()).await?;
-                let value = self.run_scalar_subquery(running, &inner).await?;
+                let value = match self.run_scalar_subquery(running, &inner).await {
+                    Err(error) if can_defer && scalar_subqueries::can_be_deferred(&error) => {
+                        values.push((subquery, Err(error)));
+                        continue;
+                    }
+                    value => value?,
+                };
                 bytes = bytes.saturating_add(size_of_scalar(&value).map_err(from_datafusion_error)?.total());
                 if bytes > SUBQUERY_BYTES_MAX {
                     let max_mib = SUBQUERY_BYTES_MAX >> 20;
@@ -598,7 +604,7 @@ impl Engine {
                         Error::new(Code::LimitExceeded, message).with_hint("use joins instead of scalar subqueries")
                     );
                 }
-                values.push((subquery, value));
+                values.push((subquery, Ok(value)));
             }
             scalar_subqueries::replace_with_values(plan, &values).map_err(from_datafusion_error)
         }

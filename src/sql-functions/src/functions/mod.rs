@@ -22,6 +22,7 @@ pub mod concat;
 pub mod convert;
 pub mod date_input;
 mod date_trunc;
+pub mod deferred_error;
 mod digests;
 pub mod exact_numeric;
 mod float_aggregates;
@@ -313,6 +314,7 @@ pub fn scalar_functions() -> Vec<Arc<ScalarUDF>> {
         series::functions(),
         templates::functions(),
         rows::functions(),
+        deferred_error::functions(),
         sorted::functions(),
         hashtext::functions(),
         server::functions(),

@@ -201,11 +201,7 @@ impl Planner<'_> {
             {
                 self.lower(&with_subject(body, subject), input)
             }
-            (Operation::With | Operation::ForEach, _) => {
-                let mut inputs = Vec::new();
-                let tree = self.whole_tree(expr, input, &mut inputs)?;
-                self.kernel(tree, inputs, general_form(&ty))
-            }
+            (Operation::With | Operation::ForEach, _) => self.one_kernel(expr, input),
             (operation, operands) => {
                 let operands = self.lower_all(operands, input)?;
                 self.apply(operation, &operands, ty)
@@ -243,6 +239,12 @@ impl Planner<'_> {
                 df::Expr::OuterReferenceColumn(Arc::new(Field::new("", value.form.clone(), true)), name.clone());
         }
         Ok(value)
+    }
+
+    fn one_kernel(&mut self, expr: &Expr, input: &DFSchema) -> DfResult<Lowered> {
+        let mut inputs = Vec::new();
+        let tree = self.whole_tree(expr, input, &mut inputs)?;
+        self.kernel(tree, inputs, general_form(&expr.ty))
     }
 
     /// Takes all of a tree into a kernel, which evaluates its branches only where they are chosen.

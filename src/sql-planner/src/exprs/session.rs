@@ -38,6 +38,10 @@ fn is_server_call(node: &Expr) -> bool {
     entry.body.is_none() && (effect_of(name).is_some() || matches!(name, "pg_sleep_for" | "pg_sleep_until"))
 }
 
+fn is_subquery(node: &Expr) -> bool {
+    matches!(node.operation, Operation::Subquery(_))
+}
+
 fn is_on_sequence(entry: &Entry) -> bool {
     entry.body.is_none() && matches!(effect_of(&entry.signature.name), Some(Effect::Sequence(_)))
 }
@@ -67,7 +71,7 @@ fn value_of_client(name: &str, client: &ClientSession) -> DfResult<Option<Value>
 }
 
 impl Planner<'_> {
-    /// Lowers the forms around calls with effects that `apply` cannot take. None for any other.
+    /// Lowers the forms around subqueries and calls with effects that `apply` cannot take. None for any other.
     pub(super) fn form_with_effect(&mut self, expr: &Expr, input: &DFSchema) -> DfResult<Option<Lowered>> {
         match (&expr.operation, &expr.operands[..]) {
             // The engine finds a sequence by its name without building the whole catalog.
@@ -79,9 +83,28 @@ impl Planner<'_> {
             // A kernel would get the results of all branches.
             (Operation::With, [subject, body]) if body.nodes().any(is_server_call) => {
                 let subject = self.lower(subject, input)?;
-                check_copies(&subject.expr, body.nodes().filter(|it| it.operation == Operation::Subject).count())?;
+                if !can_copy(&subject.expr, body)? {
+                    return Err(unsupported(
+                        "a user's function or one with an effect in a CASE on a random or very large value",
+                    ));
+                }
                 let subject = self.as_column(subject);
                 self.lower(&with_subject(body, &subject), input).map(Some)
+            }
+            // A subquery may fail in a branch that is not chosen. Copies of an uncorrelated one are run once.
+            (Operation::With, [subject, body])
+                if body.nodes().any(is_subquery)
+                    && !subject.nodes().any(|it| is_server_call(it) || is_subquery(it) && !it.operands.is_empty()) =>
+            {
+                let subject = self.lower(subject, input)?;
+                let (can_copy, subject) = (can_copy(&subject.expr, body)?, self.as_column(subject));
+                match can_copy {
+                    true => self.lower(&with_subject(body, &subject), input).map(Some),
+                    false => {
+                        let form = Expr::new(Operation::With, [subject, body.clone()], expr.ty.clone());
+                        self.one_kernel(&form, input).map(Some)
+                    }
+                }
             }
             _ => Ok(None),
         }
@@ -176,15 +199,12 @@ impl Planner<'_> {
     }
 }
 
-/// Errors: `Unsupported` unless a value can be computed again for each of its uses.
-fn check_copies(value: &df::Expr, count: usize) -> DfResult<()> {
-    let mut nodes = 0_usize;
+/// Whether a value can be computed again for each use that a body makes of its subject.
+fn can_copy(value: &df::Expr, body: &Expr) -> DfResult<bool> {
+    let (count, mut nodes) = (body.nodes().filter(|it| it.operation == Operation::Subject).count(), 0_usize);
     value.apply(&mut |_| {
         nodes += count;
         Ok(TreeNodeRecursion::Continue)
     })?;
-    if count > 1 && (value.is_volatile() || nodes > COPIED_NODES_MAX) {
-        return Err(unsupported("a user's function or one with an effect in a CASE on a random or very large value"));
-    }
-    Ok(())
+    Ok(count <= 1 || !value.is_volatile() && nodes <= COPIED_NODES_MAX)
 }

@@ -74,6 +74,10 @@ impl Schema for MemorySchema {
         self.state.format >= ::catalog::op::FORMAT_20
     }
 
+    fn supports_format_24(&self) -> bool {
+        self.state.format >= ::catalog::op::FORMAT_24
+    }
+
     fn supports_format_17(&self) -> bool {
         self.state.format >= ::catalog::op::FORMAT_17
     }

@@ -27,7 +27,7 @@ array_order cast_to_marked domain_value index_key inet_compare inet_text sort_ke
 bits_and bits_not bits_of_integer bits_or bits_shift_left bits_shift_right bits_xor integer_of_bits slice_dimension
 regex_operator regex_test similar_regex to_iso_8601
 decimal_multiply decimal_multiply_checked decimal_multiply_coarse decimal_multiply_trimmed
-bytes_overlay bytes_position bytes_substring numeric_as_decimal numeric_as_result
+bytes_overlay bytes_position bytes_substring numeric_as_decimal numeric_as_result deferred_error
 ";
 
 /// Every DataFusion function is either listed or in `INTERNAL`, and `INTERNAL` has no other names.

@@ -28,6 +28,7 @@
 //! | `parse` | from text to a statement or a routine's body |
 //! | `body`, `statement` | the syntax trees of a routine's body and of a statement |
 //! | `program` | compiles the expressions of constraints, defaults and procedures |
+//! | `time_literals` | rewrites the dates and times of a new definition in ISO 8601 |
 //! | `trigger_call` | the inputs of a call of a trigger |
 //! | `result_shape` | the columns that a function returns |
 //! | `names` | looks up tables and columns |
@@ -61,6 +62,7 @@ pub mod row_identity;
 pub mod statement;
 pub mod statistics;
 mod submission;
+mod time_literals;
 mod trigger_call;
 mod triggered;
 

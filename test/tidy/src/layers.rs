@@ -70,6 +70,7 @@ const LAYERS: [Layers; 5] = [
             "body",
             "statement",
             "program",
+            "time_literals",
             "trigger_call",
             "result_shape",
             "names",

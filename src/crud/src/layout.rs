@@ -313,6 +313,15 @@ impl Layout {
         if self.has_constraints { self.table.check_row(&StoredRow { layout: self, tuple }).map(drop) } else { Ok(()) }
     }
 
+    /// Checks a tuple that was stored before these columns had an index.
+    ///
+    /// Errors: `ValueOutOfRange` for NaN.
+    pub fn check_indexable(&self, tuple: &[u8], columns: &[usize]) -> Result<()> {
+        let check =
+            |at: &usize| self.column(tuple, *at).map_or(Ok(()), |value| crate::row::check_nan(self, *at, value));
+        columns.iter().try_for_each(check)
+    }
+
     /// Checks what box checks when it stores a tuple: each value has its column's type in box, or is an allowed NULL.
     ///
     /// Errors: `NullViolation`, `WrongType`.

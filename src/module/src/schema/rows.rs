@@ -9,7 +9,7 @@ use crate::local::memory;
 use crate::node::Node;
 use crate::router;
 use crate::storage::transactions::snapshots;
-use crate::storage::watching;
+use crate::storage::{spaces, watching};
 use boot::memtx::Priority;
 use catalog::op::FORMAT_WITH_DRAFTS;
 use catalog::{ExistingRowsAction, PendingTableWork, SchemaChangeId, State};
@@ -17,7 +17,7 @@ use crud::compare::field_of;
 use crud::row::bucket_of_stored;
 use crud::{Layout, RowWriter};
 use model::msgpack::Reader;
-use model::{Code, Error, Result};
+use model::{Code, ColumnType, Error, Result, Table};
 use sharding::MovePhase;
 use std::sync::Arc;
 
@@ -47,7 +47,8 @@ impl ShortRow {
 ///
 /// Errors: that of the first invalid row; `SchemaChanged` when the change ended meanwhile.
 pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &PendingTableWork) -> Result<()> {
-    if matches!(work.rows, ExistingRowsAction::None | ExistingRowsAction::Reshard) {
+    let floats = newly_indexed_floats(&work.table)?;
+    if work.rows == ExistingRowsAction::Reshard || work.rows == ExistingRowsAction::None && floats.is_empty() {
         return Ok(());
     }
     super::reconciler::await_operations(node, change)?;
@@ -57,7 +58,8 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
     }
     let layout = Layout::new(Arc::new(work.read_as.as_ref().unwrap_or(&work.table).clone()));
     let mut uncommitted = UncommittedRows::of(&node.state(), work.table.id);
-    while uncommitted.visit_slice(|row| layout.verify(row))? {
+    let verify = |row: &[u8]| layout.verify(row).and_then(|()| layout.check_indexable(row, &floats));
+    while uncommitted.visit_slice(verify)? {
         fiber::sleep_zero();
         check_change_is_pending(node, change)?;
     }
@@ -83,9 +85,10 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
                 continue;
             }
             if work.rows == ExistingRowsAction::Backfill && Reader::new(&row).array_len()? < field_count {
+                layout.check_indexable(&row, &floats)?;
                 short.push(ShortRow::new(&layout, row)?);
             } else if !uncommitted.replaces(&row) {
-                layout.verify(&row)?;
+                verify(&row)?;
             }
         }
         backfill(node, change, work, &layout, &short)?;
@@ -93,6 +96,18 @@ pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &Pending
         check_change_is_pending(node, change)?;
     }
     Ok(())
+}
+
+/// The columns of floats in the indexes that an existing space still lacks. Its rows may have NaN there.
+fn newly_indexed_floats(table: &Table) -> Result<Vec<usize>> {
+    let mut floats = Vec::new();
+    for index in table.built_indexes() {
+        if spaces::has_index(table.id, 0)? && !spaces::has_index(table.id, index.id)? {
+            let is_float = |at: &&usize| matches!(table.columns[**at].ty, ColumnType::Real | ColumnType::Double);
+            floats.extend(index.columns.iter().filter(is_float));
+        }
+    }
+    Ok(floats)
 }
 
 /// Waits until rows left over from bucket moves are deleted: they are not updated, and could fail validation

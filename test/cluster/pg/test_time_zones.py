@@ -225,10 +225,6 @@ def test_the_fields_of_a_row_are_printed_in_the_zone(both):
     [
         "SELECT date_format(at, '%H') FROM events",
         "SELECT count(*) OVER (ORDER BY at RANGE INTERVAL '1 day' PRECEDING) FROM events",
-        "CREATE TABLE refused (id INT PRIMARY KEY, at TIMESTAMPTZ DEFAULT '2024-01-01')",
-        "ALTER TABLE written ADD CHECK (at > '2024-01-01')",
-        "ALTER TABLE written ALTER local TYPE TIMESTAMPTZ",
-        "ALTER TABLE written ALTER at TYPE TEXT USING to_char(at, 'HH24')",
     ],
 )
 def test_what_would_compute_in_utc_is_refused(both, statement):

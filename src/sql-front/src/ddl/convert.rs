@@ -3,6 +3,7 @@
 use crate::ddl::function_calls;
 use crate::ddl::new_column::FillInputs;
 use crate::parse::ddl::check_text;
+use crate::program::literals::{Place, with_fixed_times};
 use crate::program::{
     AllowedSteps, ExprContext, Scope, ScopeColumn, columns_of, compile_for_column, compile_with_cast, is_assignable,
     rules_of, type_class_of,
@@ -14,9 +15,12 @@ use model::program::Step;
 use model::seeded::SeededExpression;
 use model::types::TypeSpelling;
 use model::{
-    Alteration, Check, Code, Column, ColumnType, CompiledExpression, Error, Generated, Result, Table, sqlstate,
+    Alteration, Check, Code, Column, ColumnType, CompiledExpression, Error, Generated, Result, Table, Value, sqlstate,
+    text,
 };
+use postgres::local_time::convert_for_assignment;
 use sql_cluster::Schema;
+use sql_cluster::rules::Rules;
 use sql_syntax::parts::quoted;
 use sqlparser::ast::Expr;
 
@@ -37,6 +41,9 @@ pub(crate) fn type_change_alterations(
     let (column, form) = (&table.columns[at], AllowedSteps::for_rows_of(table, schema));
     let columns = if using.is_some() { original_columns(table, original) } else { columns_of(table) };
     let scope = Scope { table: &table.name, columns: &columns, variables: &[], context: ExprContext::Conversion, form };
+    let place = Place { table: schema.split_name(&table.name).1, columns: &columns, target: Some(ty) };
+    let using = using.map(|using| with_fixed_times(using, place, Rules::of_definition(schema))).transpose()?;
+    let using = using.as_ref();
     let mut using = match using.filter(|_| schema.supports_table_locks()).and_then(|it| random_program(it, ty, scope)) {
         Some(program) => seeded(program, ty, original, fill)?,
         None => compile_with_cast(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?,
@@ -62,7 +69,7 @@ pub(crate) fn type_change_alterations(
     if !is_widened && matches!(column.generated, Some(Generated::Identity { .. })) {
         alterations.extend(identity(column, ty)?);
     } else if !is_widened && column.has_own_default() {
-        alterations.extend(default(column, ty, spelling)?);
+        alterations.extend(default(column, ty, spelling, form.rules())?);
     }
     if domain.is_some() || column.domain.is_some() {
         alterations.push(Alteration::SetDomain { column: column.name.clone(), domain: domain.clone() });
@@ -148,12 +155,21 @@ fn original_columns(table: &Table, original: &Table) -> Vec<ScopeColumn> {
 }
 
 /// The column's default for the new type, if it has one.
-fn default(column: &Column, ty: ColumnType, spelling: Option<TypeSpelling>) -> Result<Option<Alteration>> {
+fn default(
+    column: &Column,
+    ty: ColumnType,
+    spelling: Option<TypeSpelling>,
+    rules: Rules,
+) -> Result<Option<Alteration>> {
     let unfit = || {
         let message = format!("the default of column \"{}\" cannot be converted to {ty}", column.name);
         Error::new(Code::WrongType, message).with_hint("DROP DEFAULT first, and SET DEFAULT afterwards")
     };
-    let default = column.default.clone().map(|value| fit(convert(value, Some(column.ty), ty)?, spelling));
+    let converted = |value: &Value| match convert_for_assignment(value.clone(), ty, rules.dialect.time_zone) {
+        Ok(in_zone) if in_zone != *value && rules.uses_binder() => text::assignment_cast(in_zone, ty),
+        _ => convert(value.clone(), Some(column.ty), ty),
+    };
+    let default = column.default.as_ref().map(|value| fit(converted(value)?, spelling));
     let (default, generated) = (default.transpose().map_err(|_| unfit())?, column.generated.clone());
     if generated.is_some() && !is_assignable(type_class_of(column.ty), ty) {
         return Err(unfit());

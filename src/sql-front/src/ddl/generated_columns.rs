@@ -3,6 +3,7 @@
 use crate::ddl::function_calls;
 use crate::ddl::time_zones::check_no_named_zones;
 use crate::parse::ddl::check_text;
+use crate::program::literals::with_fixed_times_in;
 use crate::program::user_calls::written_form;
 use crate::program::{self, AllowedSteps, ExprContext, Scope, columns_of, parse_text};
 use model::precision::rounded_digits;
@@ -23,6 +24,7 @@ pub(super) fn compile_immutable(
     rules: Rules,
     schema: &dyn Schema,
 ) -> Result<(CompiledExpression, ColumnType)> {
+    let expr = &with_fixed_times_in(table, expr, to, schema, rules)?;
     // As in PostgreSQL, an inlined function is judged by its body and not by its declared volatility.
     let expr = &function_calls::inline(expr, Some(table), schema)?;
     check_no_named_zones(table, expr)?;

@@ -11,12 +11,14 @@ use crate::ddl::{
 use crate::names::NameResolver;
 use crate::parse::ddl::column::text_of_computation;
 use crate::parse::ddl::{check_text, default_check_constraint_name};
+use crate::program::literals::{Place, with_fixed_times, with_fixed_times_in};
 use crate::program::{AllowedSteps, columns_of, times};
 use crate::queries::QueryEngine;
 use crate::statement::{DefaultDraft, SchemaAction, TableAlterationDraft};
 use model::sequence_change::SequenceChange;
 use model::types::TypeSpelling;
 use model::{Alteration, Check, Code, Column, Error, Generated, Index, Result, SchemaChange, Table, View};
+use sql_cluster::rules::Rules;
 use sql_cluster::{Cluster, Schema};
 use sql_syntax::Name;
 use sql_syntax::position::error_at;
@@ -229,7 +231,9 @@ fn alter(
         TableAlterationDraft::SetNotNull { column } => Alteration::SetNotNull { column: name_of(column)? },
         TableAlterationDraft::DropNotNull { column } => Alteration::DropNotNull { column: name_of(column)? },
         TableAlterationDraft::AddCheck { name, condition } => {
-            let condition = &function_calls::inline(condition, Some(table), names.schema)?;
+            let condition =
+                with_fixed_times_in(table, condition, None, names.schema, Rules::of_definition(names.schema))?;
+            let condition = &function_calls::inline(&condition, Some(table), names.schema)?;
             check_no_named_zones(table, condition)?;
             let check = check(table, name.as_ref(), condition, names.schema)?;
             // An expression of the engine is planned for the exact types of its columns.
@@ -329,6 +333,9 @@ fn set_default(column: &Column, value: Option<&Expr>, schema: &dyn Schema) -> Re
         let message = format!("column \"{}\" is an identity column: its default cannot be changed", column.name);
         return Err(Error::new(Code::InvalidStatement, message).with_hint("DROP IDENTITY first"));
     }
+    let place = Place { target: Some(column.ty), ..Place::default() };
+    let value = value.map(|value| with_fixed_times(value, place, Rules::of_definition(schema))).transpose()?;
+    let value = value.as_ref();
     let compile = |value| function_calls::compile_calling_default(value, column.ty, AllowedSteps::of(schema), schema);
     let draft = value.map(|value| compile(value)?.rounded(column.spelling));
     let draft = draft.transpose().map_err(|mut error| {

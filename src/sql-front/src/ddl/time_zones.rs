@@ -5,9 +5,11 @@
 
 use crate::names::NameResolver;
 use crate::parse::scan::{TextLimits, scan};
-use crate::program::parse_text;
+use crate::program::user_calls::parse_if_calling;
+use crate::program::{converts_instants, parse_text};
 use crate::statement::{SchemaAction, TableAlterationDraft};
 use model::program::Step;
+use model::rules::SqlRules;
 use model::user_type::{TypeAlteration, TypeChange, UserType};
 use model::{
     Alteration, Check, Code, Column, ColumnType, CompiledExpression, Error, Result, SchemaChange, Table, Value,
@@ -153,10 +155,30 @@ pub(super) fn check_session_zone(action: &SchemaAction, change: &SchemaChange, n
         let elements = model::array::parse_strings(text).unwrap_or_default();
         differs(text) || elements.iter().any(|element| matches!(element, Value::Text(text) if differs(text)))
     };
-    if has_instants && scan(names.text, &TextLimits::default())?.tokens.iter().any(|token| is_local(&token.token)) {
-        return refuse("a TIMESTAMPTZ without an offset in a table's definition", "write it as '2024-01-01 00:00+01'");
+    // With the binder's rules, `program::literals` has fixed those whose types it could tell.
+    let texts = if names.schema.uses_binder() { unfixed_texts(change, names.schema) } else { vec![names.text] };
+    for text in texts.into_iter().filter(|_| has_instants) {
+        if scan(text, &TextLimits::default())?.tokens.iter().any(|token| is_local(&token.token)) {
+            return refuse(
+                "a TIMESTAMPTZ without an offset in a table's definition",
+                "write it as '2024-01-01 00:00+01'",
+            );
+        }
     }
     Ok(())
+}
+
+/// The texts of the new constraints that call users' functions, or that compute in UTC.
+fn unfixed_texts<'c>(change: &'c SchemaChange, schema: &dyn Schema) -> Vec<&'c str> {
+    let (checks, is_global) = match change {
+        SchemaChange::CreateTable { table } => (&table.checks[..], table.is_global()),
+        SchemaChange::AlterTable { table, alteration: Alteration::AddCheck { check } } => {
+            (std::slice::from_ref(check), schema.table(table).is_some_and(|table| table.is_global()))
+        }
+        _ => return Vec::new(),
+    };
+    let programs = checks.iter().map(|check| &check.program);
+    programs.filter(|it| is_global || parse_if_calling(it).is_some()).map(|it| it.text.as_str()).collect()
 }
 
 /// Whether the conversion of a column may change instants to other values, or others to instants.
@@ -167,11 +189,12 @@ fn converts_in_zone(using: &CompiledExpression, table: &Table, action: &SchemaAc
         if matches!(&**alteration, TableAlterationDraft::SetType { using: Some(Expr::AtTimeZone { timestamp, .. }), .. }
             if matches!(**timestamp, Expr::Identifier(_))))
         && read().all(|ty| is_instant(ty) || ty == ColumnType::Timestamp);
-    let computes = using.steps.iter().any(|step| matches!(step, Step::Sql(_))) && !has_own_zone;
+    let records_zone =
+        !table.is_global() && using.sql_step().and_then(|sql| sql.rules()).is_some_and(SqlRules::uses_binder);
+    let computes = using.steps.iter().any(|step| matches!(step, Step::Sql(_))) && !has_own_zone && !records_zone;
     using.steps.iter().any(|step| match step {
         Step::Convert { to, .. } if computes => is_instant(*to) || read().any(is_instant),
-        Step::Convert { from: Some(from), to } => is_instant(*from) != is_instant(*to),
-        _ => false,
+        other => converts_instants(other),
     })
 }
 

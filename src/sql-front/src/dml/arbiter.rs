@@ -6,9 +6,11 @@ use crate::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
 use crate::dml::select::{query_of, target_table_from_item};
 use crate::dml::{DmlExecution, coerce_to_column};
 use crate::names::NameResolver;
+use crate::program::literals::with_fixed_times_in;
 use crate::statement::IndexDraft;
 use model::{Code, Error, Result, Table, Value, sqlstate};
 use sql_cluster::Schema;
+use sql_cluster::rules::Rules;
 use sql_syntax::index_matching::{IndexPattern, implied_conditions, normal_form};
 use sql_syntax::literal;
 use sql_syntax::parts::quoted;
@@ -72,9 +74,11 @@ impl Arbiter {
                 return Ok(vec![of_all_rows]);
             }
         }
-        let keys: Option<Vec<Expr>> = target.keys.iter().map(|(key, _)| normal_form(key, table, None)).collect();
-        let keys = keys.unwrap_or_default();
-        let facts = target.predicate.clone().map(|mut it| implied_conditions(&mut it, table, None)).unwrap_or_default();
+        let as_stored = |expr| with_fixed_times_in(table, expr, None, names.schema, Rules::of_query(names.schema));
+        let keys = target.keys.iter().map(|(key, _)| Ok(normal_form(&as_stored(key)?, table, None)));
+        let keys = keys.collect::<Result<Option<Vec<Expr>>>>()?.unwrap_or_default();
+        let predicate = target.predicate.as_ref().map(as_stored).transpose()?;
+        let facts = predicate.map(|mut it| implied_conditions(&mut it, table, None)).unwrap_or_default();
         let mut found = Vec::new();
         for pattern in IndexPattern::all(table).filter(|it| it.index.unique || table.global_unique(it.index).is_some())
         {

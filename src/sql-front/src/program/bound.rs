@@ -44,7 +44,7 @@ pub struct BoundExpression {
 }
 
 /// Knows only the enums among the inputs.
-struct InputCatalog<'a>(&'a [ColumnType]);
+pub(super) struct InputCatalog<'a>(pub &'a [ColumnType]);
 
 impl Catalog for InputCatalog<'_> {
     fn table(&self, _: &[String]) -> Option<Arc<TableDescription>> {

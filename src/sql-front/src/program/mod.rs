@@ -9,6 +9,7 @@
 
 mod basic;
 mod bound;
+pub(super) mod literals;
 mod portable;
 mod sql;
 pub(super) mod times;
@@ -212,8 +213,23 @@ pub(super) fn compile_with_cast(expr: &Expr, ty: ColumnType, scope: Scope<'_>) -
         postgres::datetime::is_date_or_time(ty) && scope.form.rules().recorded.is_some_and(|rules| rules.is_postgres);
     let operand = operand.filter(|it| !(reads_dates && matches!(steps_of(it, None, scope), Ok((_, TypeClass::Text)))));
     let converted = operand.and_then(|operand| steps_of(operand, Some(ty), scope).ok());
-    let (steps, _) = converted.map_or_else(|| steps_of(expr, Some(ty), scope), Ok)?;
+    let (mut steps, _) = converted.map_or_else(|| steps_of(expr, Some(ty), scope), Ok)?;
+    // The conversion computes in UTC, and a cast in the zone that its step records.
+    let rules = scope.form.rules();
+    if rules.uses_binder() && !rules.dialect.time_zone.is_utc() && steps.iter().any(converts_instants) {
+        let data_type = if model::text::is_text(ty) { ast::DataType::Text } else { data_type_of(ty)? };
+        let operand = Box::new(Expr::Nested(Box::new(operand.unwrap_or(expr).clone())));
+        let cast = Expr::Cast { kind: CastKind::Cast, expr: operand, data_type, array: false, format: None };
+        let (casting, from) = sql::compile_by_rules(&cast, Some(ty), scope, rules)?;
+        steps = [casting, vec![Step::Convert { from, to: ty }]].concat();
+    }
     Ok(CompiledExpression { text: format!("{expr} as {ty}"), steps })
+}
+
+/// Whether a step changes instants to other values, or others to instants.
+pub(super) fn converts_instants(step: &Step) -> bool {
+    let is_instant = |ty: &ColumnType| ty.scalar() == ColumnType::TimestampTz;
+    matches!(step, Step::Convert { from: Some(from), to } if is_instant(from) != is_instant(to))
 }
 
 /// Compiles an expression that must give the same value for a row in every session and at every time. Returns its

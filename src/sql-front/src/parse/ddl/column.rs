@@ -5,6 +5,7 @@ use crate::parse::ddl::calls::resolve_calls;
 use crate::parse::ddl::constraint;
 use crate::parse::ddl::sequence::identity_sequence;
 use crate::parse::tokens::identity_options::moved_sequence_name;
+use crate::program::literals::{Place, with_fixed_times};
 use crate::program::times::with_now_for_clock;
 use crate::program::user_calls::{inlined_form, postponed, written_form};
 use crate::program::{AllowedSteps, ExprContext, Scope, TypeClass, compile_for_column, is_assignable};
@@ -88,7 +89,8 @@ pub(crate) fn column_draft(source: &StatementParser, definition: &ColumnDef) -> 
             }
             ColumnOption::Default(expr) => {
                 check_no_default(source, &draft)?;
-                let expr = resolve_calls(source, expr)?;
+                let place = Place { target: Some(ty), ..Place::default() };
+                let expr = with_fixed_times(&resolve_calls(source, expr)?, place, source.rules)?;
                 let default = compile_or_postpone_default(&expr, ty, AllowedSteps::Sql(source.rules))
                     .and_then(|default| default.rounded(draft.spelling));
                 draft.default = Some(default.map_err(in_column)?);
@@ -189,6 +191,13 @@ pub(crate) fn compile_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -
         defer_instant_literal(&mut expr, form.rules().dialect.time_zone);
     }
     let expr = &expr;
+    if let (ColumnType::TimestampTz, Some(Ok(local @ (Value::Date(_) | Value::Timestamp(_))))) =
+        (ty, constant_value(expr))
+        && form.rules().uses_binder()
+    {
+        let instant = convert_for_assignment(local, ty, form.rules().dialect.time_zone)?;
+        return text::assignment_cast(instant, ty).map(DefaultDraft::Constant);
+    }
     if let Some(value) = default_value(expr, ty) {
         return value.or_else(|error| time_in_other_form(expr, ty).ok_or(error)).map(DefaultDraft::Constant);
     }

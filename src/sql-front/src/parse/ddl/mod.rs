@@ -41,6 +41,7 @@ use crate::parse::ddl::table_as::{create_table_as, is_table_as};
 use crate::parse::ddl::view::create_view;
 use crate::parse::name_scope::NameKind;
 use crate::program::ScopeColumn;
+use crate::program::literals::{Place, with_fixed_times};
 use crate::statement::{
     ColumnDraft, DEFAULT_TIER, DefaultDraft, DistributionDraft, RoutineName, SchemaAction, SchemaStatement,
     TableClauses, UNLOGGED,
@@ -455,8 +456,9 @@ impl CreateTableBuilder<'_, '_> {
         let mut checks: Vec<Check> = Vec::new();
         // Stop at one over the limit, which `validate` rejects: naming each check scans all earlier ones.
         for (name, expr) in of_columns.chain(of_table).take(CHECKS_MAX + 1) {
+            let place = Place { table: self.bare_name(), columns: &columns, target: None };
             let program = check_text::compile_or_postpone(
-                &calls::resolve_calls(self.source, expr)?,
+                &with_fixed_times(&calls::resolve_calls(self.source, expr)?, place, self.source.rules)?,
                 &self.name.text,
                 &columns,
                 self.source.rules,

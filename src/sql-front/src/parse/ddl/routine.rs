@@ -10,6 +10,7 @@ use crate::parse::ddl::standard_body::parse_standard_body;
 use crate::parse::name_scope::NameKind;
 use crate::plain_numeric::exact_default_type;
 use crate::program::AllowedSteps;
+use crate::program::literals::{Place, with_fixed_times};
 use crate::statement::routines::{
     ColumnReference, DeferredDefinition, RoutineAttributes, WrittenParameter, WrittenType,
 };
@@ -191,7 +192,9 @@ impl Signature {
         if parameter.row_type.is_some() && default.is_some() {
             source.reject_if(!default.as_ref().is_some_and(is_null), "a default other than NULL for a row")?;
             parameter.default = Some(model::Value::Null);
-        } else if let Some(mut default) = default {
+        } else if let Some(default) = default {
+            let place = Place { target: Some(parameter.ty), ..Place::default() };
+            let mut default = with_fixed_times(&default, place, source.rules)?;
             let is_type_known = !matches!(written.ty, WrittenType::OfColumn(_));
             let ty = if source.rules.has_wide_numbers() { default_type(parameter.ty, &default) } else { parameter.ty };
             match is_type_known.then(|| compile_default(&default, ty, AllowedSteps::Sql(source.rules))) {

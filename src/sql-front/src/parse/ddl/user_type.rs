@@ -6,6 +6,7 @@ use crate::parse::ddl::column::compile_default;
 use crate::parse::ddl::{check_text, default_check_constraint_name, finish_multi_action_statement};
 use crate::parse::name_scope::NameKind;
 use crate::parse::{StatementParser, word_is};
+use crate::program::literals::{Place, with_fixed_times};
 use crate::program::{AllowedSteps, ScopeColumn};
 use crate::statement::{DeclaredType, DefaultDraft, SchemaAction, SchemaStatement};
 use model::domain::{Domain, VALUE_NAME};
@@ -171,7 +172,8 @@ fn ends_in_bare_not_null(source: &StatementParser) -> bool {
 }
 
 fn set_default(source: &StatementParser, domain: &mut Domain, value: &Expr) -> Result<()> {
-    let value = &with_plain_operators(value)?;
+    let place = Place { target: Some(domain.ty), ..Place::default() };
+    let value = &with_fixed_times(&with_plain_operators(value)?, place, source.rules)?;
     (domain.default, domain.generated) =
         match compile_default(value, domain.ty, AllowedSteps::Sql(source.rules))?.rounded(domain.spelling)? {
             DefaultDraft::Constant(value) => (Some(value).filter(|value| !value.is_null()), None),
@@ -188,10 +190,11 @@ fn add_check(source: &StatementParser, domain: &mut Domain, name: Option<String>
     super::constraint::check_constraint_name(source, check)?;
     source
         .reject_if(domain.checks.len() >= CHECKS_MAX, &format!("a domain with more than {CHECKS_MAX} constraints"))?;
+    let columns = &[ScopeColumn { name: VALUE_NAME.to_owned(), position: 0, ty: domain.ty, spelling: domain.spelling }];
     let program = check_text::compile(
-        &with_plain_operators(&check.expr)?,
+        &with_fixed_times(&with_plain_operators(&check.expr)?, Place { columns, ..Place::default() }, source.rules)?,
         &domain.name,
-        &[ScopeColumn { name: VALUE_NAME.to_owned(), position: 0, ty: domain.ty, spelling: domain.spelling }],
+        columns,
         AllowedSteps::Sql(source.rules),
     )?;
     let is_taken = |name: &str| domain.checks.iter().any(|check| check.name == name);

@@ -64,6 +64,7 @@ pub(super) use whole_rows::{ConflictAction, EvaluatedInsert, LockedRows, TargetR
 use crate::body::datum::ANY_CHAR;
 use crate::cache::StatementCache;
 use crate::expand::{nextval, views};
+use crate::parse::assigned_rows::drop_other_items;
 use crate::program::variable_of_placeholder;
 use crate::queries::{QueryEngine, QueryRequest, RowStream};
 use crate::statement::Statement;
@@ -288,7 +289,8 @@ pub(super) fn wrong_width_error(found: usize, needed: usize) -> Error {
 }
 
 /// Returns the expression that a query selects for a value of SET.
-fn assigned_value(value: Expr, ty: ColumnType, schema: &dyn Schema) -> Expr {
+fn assigned_value(mut value: Expr, ty: ColumnType, schema: &dyn Schema) -> Expr {
+    drop_other_items(&mut value, schema);
     if !schema.uses_binder() {
         return assignment_in_dialect(value, ty, schema.dialect());
     }

@@ -2,8 +2,9 @@
 //!
 //! Unsupported clauses are rejected. A multi-column assignment becomes one assignment per column.
 
-use crate::parse::StatementParser;
+use crate::parse::{StatementParser, assigned_rows};
 use crate::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, Statement, Update};
+use model::namespace::stored_name;
 use model::{Code, Error, Result};
 use sql_syntax::array_assignment::{is_assigned_part, part_and_value, with_part};
 use sql_syntax::balance::balance;
@@ -11,32 +12,13 @@ use sql_syntax::call::{ExprRewriteHazards, row_values};
 use sql_syntax::parts::{attach_with, column, select};
 use sql_syntax::position::Position;
 use sql_syntax::walk;
-use sql_syntax::{Name, fold_case, has_only_body};
+use sql_syntax::{Name, PUBLIC_SCHEMA, fold_case, has_only_body};
 use sqlparser::ast::{
-    self, AssignmentTarget, Expr, FromTable, OrderByKind, Query, SelectItem, SetExpr, TableFactor, UpdateTableFromKind,
-    With,
+    self, AssignmentTarget, Expr, FromTable, Query, SelectItem, SetExpr, TableFactor, UpdateTableFromKind, With,
 };
-
-/// The maximum total number of expressions when the query of `SET (a, b) = (SELECT ...)` is copied for each column.
-const COPIED_EXPRS_MAX: usize = 250_000;
 
 /// The maximum number of assignments to parts of arrays. Those of one column become nested calls.
 const ARRAY_PARTS_MAX: usize = 32;
-
-/// Counts the expressions of a query.
-struct ExprCounter {
-    left: usize,
-}
-
-impl walk::ReadingVisitor for ExprCounter {
-    fn enter_expr(&mut self, _: &Expr) -> Result<()> {
-        self.left = self.left.checked_sub(1).ok_or_else(|| {
-            let message = "SET (a, b, ...) = (SELECT ...) is too large for this many columns";
-            Error::new(Code::LimitExceeded, message).with_hint("write UPDATE ... FROM")
-        })?;
-        Ok(())
-    }
-}
 
 impl StatementParser<'_> {
     /// Converts a DML statement and the WITH clause before it.
@@ -107,6 +89,7 @@ impl StatementParser<'_> {
             None => InsertSource::Defaults,
             Some(query) => self.insert_source(query)?,
         };
+        let returning = returning(insert.returning, &table)?;
         Ok(Insert {
             table,
             alias,
@@ -118,7 +101,7 @@ impl StatementParser<'_> {
             overriding: self.overriding,
             conflict_constraint,
             default_positions: Vec::new(),
-            returning: returning(insert.returning),
+            returning,
         })
     }
 
@@ -185,7 +168,8 @@ impl StatementParser<'_> {
         let assignments = self.assignments(update.assignments, alias.as_ref().unwrap_or(&table))?;
         let mut selection = update.selection;
         selection.iter_mut().for_each(balance);
-        Ok(Update { with, table, alias, assignments, from, selection, returning: returning(update.returning) })
+        let returning = returning(update.returning, &table)?;
+        Ok(Update { with, table, alias, assignments, from, selection, returning })
     }
 
     /// Splits the assignments into one per column. `table` is the statement's name for the changed table.
@@ -225,7 +209,9 @@ impl StatementParser<'_> {
         let parts = match value {
             Expr::Tuple(parts) => parts.into_iter().map(none_if_default_keyword).collect(),
             Expr::Nested(only) => vec![none_if_default_keyword(*only)],
-            Expr::Subquery(query) => self.columns_of(&query, width)?.into_iter().map(Some).collect(),
+            Expr::Subquery(query) => {
+                assigned_rows::subquery_for_each_column(&query, width)?.into_iter().map(Some).collect()
+            }
             other => match row_values(&other) {
                 Some(parts) => parts.into_iter().map(none_if_default_keyword).collect(),
                 None => return Err(self.unsupported(&format!("SET (a, b) = {other}"), None)),
@@ -236,39 +222,6 @@ impl StatementParser<'_> {
             return Err(Error::new(Code::InvalidStatement, message));
         }
         Ok(parts)
-    }
-
-    /// Builds a single-column subquery for each column of `query`. All of them see the same rows, because the statement
-    /// writes nothing until it has finished reading.
-    fn columns_of(&self, query: &Query, width: usize) -> Result<Vec<Expr>> {
-        let unsupported = || {
-            let error = self.unsupported("SET (a, b) = (SELECT ...) of this form", None);
-            error.with_hint("write a plain SELECT that names its columns, or one subquery for each column")
-        };
-        let SetExpr::Select(select) = &*query.body else { return Err(unsupported()) };
-        let by_position = query.order_by.as_ref().is_some_and(|order| match &order.kind {
-            OrderByKind::Expressions(keys) => keys.iter().any(|key| matches!(key.expr, Expr::Value(_))),
-            OrderByKind::All(_) => true,
-        });
-        let is_named =
-            |item: &SelectItem| matches!(item, SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. });
-        if select.distinct.is_some() || by_position || !select.projection.iter().all(is_named) {
-            return Err(unsupported());
-        }
-        if select.projection.len() != width {
-            let message = format!("SET assigns {} values to {width} columns", select.projection.len());
-            return Err(Error::new(Code::InvalidStatement, message));
-        }
-        let mut parts = ExprCounter { left: COPIED_EXPRS_MAX / width.max(1) };
-        walk::read(query, &mut parts)?;
-        let column = |at: usize| {
-            let mut only = query.clone();
-            if let SetExpr::Select(select) = &mut *only.body {
-                select.projection = vec![select.projection.swap_remove(at)];
-            }
-            Expr::Subquery(Box::new(only))
-        };
-        Ok((0..width).map(column).collect())
     }
 
     fn delete(&self, delete: ast::Delete, with: Option<With>) -> Result<Delete> {
@@ -283,7 +236,8 @@ impl StatementParser<'_> {
         using.iter_mut().for_each(balance);
         let mut selection = delete.selection;
         selection.iter_mut().for_each(balance);
-        Ok(Delete { with, table, alias, using, selection, returning: returning(delete.returning) })
+        let returning = returning(delete.returning, &table)?;
+        Ok(Delete { with, table, alias, using, selection, returning })
     }
 
     /// The one table that UPDATE or DELETE changes, and its alias.
@@ -331,9 +285,41 @@ fn has_query(tree: &impl walk::Tree) -> bool {
     walk::read(tree, &mut Queries).is_err()
 }
 
-fn returning(mut items: Option<Vec<SelectItem>>) -> Option<Vec<SelectItem>> {
-    items.iter_mut().flatten().for_each(balance);
-    items
+/// Leaves the schemas out of the columns of a RETURNING, whose tables are known by their bare names when it is computed.
+fn returning(mut items: Option<Vec<SelectItem>>, table: &Name) -> Result<Option<Vec<SelectItem>>> {
+    struct BareNames {
+        depth: usize,
+    }
+    impl walk::RewritingVisitor for BareNames {
+        fn enter_query(&mut self, _: &mut Query) -> Result<()> {
+            self.depth += 1;
+            Ok(())
+        }
+
+        fn leave_query(&mut self, _: &mut Query) -> Result<()> {
+            self.depth -= 1;
+            Ok(())
+        }
+
+        fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            if let (Expr::CompoundIdentifier(parts), 0) = (expr, self.depth)
+                && matches!(&parts[..], [schema, _, _] if fold_case(schema).text == PUBLIC_SCHEMA)
+            {
+                parts.remove(0);
+            }
+            Ok(())
+        }
+    }
+    for item in items.iter_mut().flatten() {
+        balance(item);
+        if let SelectItem::QualifiedWildcard(ast::SelectItemQualifiedWildcardKind::ObjectName(name), _) = item
+            && let [ast::ObjectNamePart::Identifier(schema), ast::ObjectNamePart::Identifier(bare)] = &name.0[..]
+            && stored_name(&fold_case(schema).text, &fold_case(bare).text) == table.text
+        {
+            name.0.remove(0);
+        }
+    }
+    walk::change(&mut items, &mut BareNames { depth: 0 }).map(|()| items)
 }
 
 /// An expression; None for DEFAULT, which the parser takes for a name.

@@ -5,6 +5,7 @@
 //! not `simple` must be parsed on a worker thread.
 
 pub(crate) mod access;
+pub(crate) mod assigned_rows;
 pub(crate) mod body;
 pub(crate) mod cast_names;
 pub(crate) mod clauses;

@@ -90,6 +90,33 @@ def test_with_queries(tables, write):
         assert assert_same_results(tables, text)
 
 
+@pytest.mark.parametrize("write", WRITES)
+def test_the_whole_row_of_a_source(tables, write):
+    for item in ["to_jsonb({})", "row_to_json({}.*)", "json_build_object('old', {})", "{} IS NULL", "{}::text, f"]:
+        for source, row in [("t o, v WHERE o.id = t.id AND v.id = t.id", "o"), ("v WHERE v.id = t.id", "v")]:
+            assert assert_same_results(tables, f"{write} {source} RETURNING {item.format(row)}")
+    assert assert_same_results(tables, f"{write} t o WHERE o.id = t.id RETURNING o IS DISTINCT FROM t, o.n")
+    audited = f"WITH x AS ({write} v WHERE v.id = t.id RETURNING to_jsonb(v) AS j, f) SELECT j -> 'span', f FROM x"
+    assert assert_same_results(tables, audited)
+    assert outcome(tables[0], f"{write} u LEFT JOIN v ON false WHERE u.id = t.id RETURNING to_jsonb(v)") == "0A000"
+
+
+@pytest.mark.parametrize("schema", ["public", "compared"])
+def test_columns_with_their_schema(pair, schema):
+    table = f'"{schema}"."Qualified"'
+    execute_in_both(pair, f"SET search_path = {schema}")
+    execute_in_both(pair, f"CREATE TABLE {table} (id int PRIMARY KEY, n int); INSERT INTO {table} VALUES (1, 1)")
+    for write in [
+        f"INSERT INTO {table} VALUES (2, %s)",
+        f"INSERT INTO {table} VALUES (1, 0) ON CONFLICT (id) DO UPDATE SET n = {table}.n + %s WHERE {table}.id = 1",
+        f"UPDATE {table} SET n = {table}.n + %s WHERE {table}.id = 1",
+        f"DELETE FROM {table} WHERE {table}.id < %s",
+    ]:
+        assert assert_same_results(pair, f"{write} RETURNING {table}.id, {table}.n + 1, {table}.*", [5])
+        assert assert_same_results(pair, f"WITH w AS ({write} RETURNING {table}.n) SELECT * FROM w", [5])
+    execute_in_both(pair, f"DROP TABLE {table}")
+
+
 def test_a_table_with_a_trigger(tables):
     execute_in_both(
         tables,

@@ -9,6 +9,7 @@ use crate::dml::{DmlExecution, Returning, TargetRowsQuery};
 use crate::expand::{nextval, views};
 use crate::statement::returning::ExtraColumn;
 use model::{Code, Column, ColumnType, Error, Result, Table, Value};
+use postgres::types::Type;
 use sql_cluster::result::RowSet;
 use sql_cluster::{RowChange, Schema};
 use sql_syntax::{literal, parts};
@@ -122,7 +123,12 @@ impl DmlExecution<'_> {
         views::expand(&mut query, &*schema)?;
         nextval::stub_nextval(&mut query, &*schema)?;
         let query = if schema.uses_binder() { views::with_limit_zero(&query)? } else { query };
-        let types = self.engine.query(self.cluster, self.request(query)).await?.exact_types();
+        let fields = if schema.uses_binder() { self.engine.fields(&schema, &query)? } else { Vec::new() };
+        let mut types = self.engine.query(self.cluster, self.request(query)).await?.exact_types();
+        // The fields of two rows must have equal types to be compared.
+        for (ty, _) in types.iter_mut().zip(fields).filter(|(_, field)| field.ty == Type::VARCHAR) {
+            *ty = Some(ColumnType::Varchar { length: sql_syntax::types::LENGTH_MAX as u32 });
+        }
         let typed = extra.iter().zip(types).map(|(column, ty)| match ty {
             Some(ty) => Ok((column.clone(), ty)),
             None => {

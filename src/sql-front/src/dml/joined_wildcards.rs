@@ -1,12 +1,12 @@
-//! Writes out the columns of FROM and USING that `*` and `other.*` stand for in RETURNING.
+//! Writes out the columns of FROM and USING that `*`, `other.*` and whole rows stand for in RETURNING.
 //!
 //! `UPDATE t SET n = 1 FROM u RETURNING *` becomes `RETURNING t.*, u.id, u.name`. `extra_columns` then supplies their
 //! values, as it does for columns that the statement names.
 
 use crate::queries::QueryEngine;
-use crate::statement::returning::{is_joined_wildcard, wildcard_of};
+use crate::statement::returning::{ExtraColumn, is_joined_wildcard, wildcard_of};
 use model::{Code, Error, Result};
-use postgres::types::Type;
+use postgres::types::{Field, Type};
 use sql_cluster::Schema;
 use sql_syntax::call::builtin_call;
 use sql_syntax::fold_case;
@@ -58,6 +58,38 @@ impl JoinedItems<'_> {
         Ok(expanded)
     }
 
+    /// Replaces each of these that is the whole row of an item with all columns of that item, in their order.
+    ///
+    /// Errors: name errors; `Unsupported` if an outer join could make such a row NULL.
+    pub fn with_whole_rows(&self, mut extra: Vec<ExtraColumn>) -> Result<Vec<ExtraColumn>> {
+        let bare: Vec<String> = extra.iter().filter(|it| it.relation.is_none()).map(|it| it.name.clone()).collect();
+        if bare.is_empty() || self.from.is_empty() || !self.schema.uses_binder() {
+            return Ok(extra);
+        }
+        let all = self.describe(SelectItem::Wildcard(Default::default()))?;
+        for relation in bare.into_iter().filter(|name| all.iter().all(|field| field.name != *name)) {
+            // The statement's own query reports an unknown name.
+            let Ok(columns) = self.of_name(&relation) else { continue };
+            if self.from.iter().any(has_outer_join) {
+                let error =
+                    Error::new(Code::Unsupported, "RETURNING of a whole row beside an outer join is not supported");
+                return Err(error.with_hint("name its columns"));
+            }
+            extra.retain(|it| *it.relation.as_ref().unwrap_or(&it.name) != relation);
+            extra.extend(columns.into_iter().map(|it| ExtraColumn { relation: Some(relation.clone()), name: it.name }));
+        }
+        // A bare name finds the column that is also supplied with its table.
+        let qualified: Vec<String> =
+            extra.iter().filter(|it| it.relation.is_some()).map(|it| it.name.clone()).collect();
+        extra.retain(|it| it.relation.is_some() || !qualified.contains(&it.name));
+        Ok(extra)
+    }
+
+    fn describe(&self, item: SelectItem) -> Result<Vec<Field>> {
+        let query = Query { with: self.with.cloned(), ..select(vec![item], self.from.to_vec(), None) };
+        self.engine.describe(self.schema, &query, &mut [])
+    }
+
     fn of_joins(&self, item: &TableWithJoins) -> Result<Columns> {
         item.joins.iter().try_fold(self.of_factor(&item.relation)?, |left, join| {
             use JoinOperator as J;
@@ -89,9 +121,8 @@ impl JoinedItems<'_> {
     }
 
     fn of_name(&self, relation: &str) -> Result<Columns> {
-        let query = Query { with: self.with.cloned(), ..select(vec![wildcard_of(relation)], self.from.to_vec(), None) };
         let mut columns = Columns::new();
-        for field in self.engine.describe(self.schema, &query, &mut [])? {
+        for field in self.describe(wildcard_of(relation))? {
             if columns.iter().any(|known| known.name == field.name) {
                 return Err(unnamed_error(&format!("two columns \"{}\" in \"{relation}\"", field.name)));
             }
@@ -100,6 +131,14 @@ impl JoinedItems<'_> {
         }
         Ok(columns)
     }
+}
+
+fn has_outer_join(item: &TableWithJoins) -> bool {
+    use JoinOperator as J;
+    let is_within = |factor: &TableFactor| matches!(factor, TableFactor::NestedJoin { table_with_joins, .. } if has_outer_join(table_with_joins));
+    let is_inner = |operator: &J| matches!(operator, J::Join(_) | J::Inner(_) | J::CrossJoin(_));
+    is_within(&item.relation)
+        || item.joins.iter().any(|join| !is_inner(&join.join_operator) || is_within(&join.relation))
 }
 
 fn last(name: &ObjectName) -> String {

@@ -211,7 +211,10 @@ impl DmlExecution<'_> {
         let joined = JoinedItems { engine: self.engine, schema, with: with.as_ref(), from: &others };
         let returning =
             |items| Returning::new(&joined.expand(items, &qualifier.text)?, &table, &qualifier.text, self.params);
-        let returning = parts.returning.map(returning).transpose()?;
+        let mut returning = parts.returning.map(returning).transpose()?;
+        if let Some(returning) = &mut returning {
+            returning.extra = joined.with_whole_rows(std::mem::take(&mut returning.extra))?;
+        }
         let mut read = match moves {
             // A change of the primary key reinserts the row, so all other columns are read.
             true => (0..table.columns.len()).filter(|at| !table.primary_key.contains(at)).collect(),

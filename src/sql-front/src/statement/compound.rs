@@ -222,7 +222,8 @@ impl<'c> Definitions<'c> {
                 let (changed, known_as, returning) = part.target()?;
                 let from = table(&[PUBLIC_SCHEMA, changed.text.as_str()], &known_as.text);
                 let query = select(returning?.to_vec(), vec![from], Some(literal::expression(&Value::Boolean(false))));
-                Box::new(with_extra_sources(query, &part.statement, None, &known_as.text, self.schema))
+                let definition = self.schema.table(&changed.text).filter(|_| self.schema.uses_binder());
+                Box::new(with_extra_sources(query, &part.statement, definition.as_deref(), &known_as.text, self.schema))
             }
         };
         let (alias, closing_paren_token) = (part.alias.clone()?, AttachedToken::empty());

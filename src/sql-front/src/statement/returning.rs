@@ -7,7 +7,10 @@ use sql_cluster::Schema;
 use sql_syntax::parts::{self, quoted};
 use sql_syntax::walk::{self, ReadingVisitor};
 use sql_syntax::{fold_case, literal};
-use sqlparser::ast::{AccessExpr, Expr, ObjectName, Query, SelectItem, SelectItemQualifiedWildcardKind, SetExpr};
+use sqlparser::ast::{
+    AccessExpr, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Query, SelectItem,
+    SelectItemQualifiedWildcardKind, SetExpr,
+};
 use std::collections::BTreeSet;
 
 const XMAX: &str = "xmax";
@@ -17,7 +20,7 @@ const UNQUALIFIED: &str = "__unqualified";
 /// A column of RETURNING that the changed table does not have.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ExtraColumn {
-    relation: Option<String>,
+    pub relation: Option<String>,
     pub name: String,
 }
 
@@ -75,6 +78,18 @@ impl ReadingVisitor for Finder<'_> {
         let (relation, name) = match expr {
             Expr::Identifier(_) if self.parts_left > 0 => {
                 self.parts_left -= 1;
+                return Ok(());
+            }
+            // In `to_json(other.*)` the wildcard is a whole row.
+            Expr::Function(Function { args: FunctionArguments::List(list), .. }) if self.depth == 0 => {
+                for argument in &list.args {
+                    if let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) = argument
+                        && let Some(name) = name.0.last().and_then(|part| part.as_ident()).map(|it| fold_case(it).text)
+                        && name != self.qualifier
+                    {
+                        self.found.insert(ExtraColumn { relation: None, name });
+                    }
+                }
                 return Ok(());
             }
             // The parser reads `t.c[1]` as a field of `t`.

@@ -91,6 +91,11 @@ impl Error {
         }
     }
 
+    /// Whether the values of a row have caused it, and not the statement, a limit or the state of the cluster.
+    pub fn is_data_exception(&self) -> bool {
+        self.sqlstate().starts_with("22")
+    }
+
     /// Whether the SQLSTATE was chosen for this error, and does not just follow from its code.
     pub fn has_own_sqlstate(&self) -> bool {
         self.details.as_ref().and_then(|it| it.sqlstate.as_ref()).is_some_and(|(code, _)| *code == self.code as u32)

@@ -210,6 +210,10 @@ impl Session {
         self.planner.as_deref().filter(|planner| planner.serves(schema))
     }
 
+    pub fn scalar_function(&self, name: &str) -> Option<Arc<datafusion::logical_expr::ScalarUDF>> {
+        self.state.scalar_functions().get(name).cloned()
+    }
+
     /// Returns the names of the scalar, aggregate and window functions, in this order.
     pub fn function_names(&self) -> [Vec<&String>; 3] {
         let state = &self.state;

@@ -1,4 +1,4 @@
-"""An uncorrelated scalar subquery fails its statement only if a row needs its value."""
+"""A subquery fails its statement only if a row needs its value."""
 
 import itertools
 
@@ -50,3 +50,23 @@ def test_definitions_and_plans_do_not_fail(pair):
     for at, subquery in enumerate(SUBQUERIES):
         execute_in_both(pair, f"CREATE VIEW v{at} AS SELECT {subquery} AS c;\nEXPLAIN SELECT {subquery}")
         assert_same(pair, [f"SELECT * FROM v{at}", f"SELECT {subquery} FROM empty"])
+
+
+def test_a_condition_protects_a_correlated_subquery(pair):
+    execute_in_both(
+        pair,
+        """CREATE TABLE t (id int PRIMARY KEY, j jsonb, s text, n int);
+        INSERT INTO t VALUES (1, '[1, 2]', '1', 1), (2, '{"k": 1}', 'xx', 0), (3, NULL, NULL, NULL), (4, '5', 'yy', 0)""",
+    )
+    guards = ["jsonb_typeof(j) = 'array'", "j -> 0 = '1'", "length(s) = 1", "s ~ '^[0-9]+$'", "n <> 0"]
+    conditions = [
+        "(SELECT count(*) FROM jsonb_array_elements(j)) = 2",
+        "EXISTS (SELECT 1 FROM jsonb_array_elements(j))",
+        "s::int IN (SELECT id FROM t)",
+        "1 / n > ALL (SELECT id - 9 FROM t)",
+    ]
+    forms = ["CASE WHEN {0} THEN {1} END", "{0} AND {1}", "NOT {0} OR {1}", "CASE {0} WHEN true THEN {1} END"]
+    values = [form.format(guard, condition) for form, guard, condition in itertools.product(forms, guards, conditions)]
+    values.append(forms[0].format("s::int = 1", conditions[0]))
+    pair[0].execute("SET picodata.executor = datafusion")
+    assert_same(pair, [f"SELECT {value} FROM t WHERE j IS NOT NULL ORDER BY id" for value in values])

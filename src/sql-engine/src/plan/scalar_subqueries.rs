@@ -18,8 +18,6 @@ use sql_functions::errors::to_datafusion_error;
 use sql_functions::functions::deferred_error::deferred_error;
 use std::sync::Arc;
 
-const DATA_EXCEPTION_CLASS: &str = "22";
-
 /// Returns the uncorrelated scalar subqueries of a plan that are not nested in another one. Leaves out those with
 /// calls, which run only if a row reaches them.
 pub fn find_uncorrelated(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
@@ -50,7 +48,7 @@ fn find_at_any_depth(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
 
 /// Whether the values of a subquery have caused an error, and not the state of the cluster or a limit.
 pub fn can_be_deferred(error: &Error) -> bool {
-    error.sqlstate() == sqlstate::CARDINALITY_VIOLATION || error.sqlstate().starts_with(DATA_EXCEPTION_CLASS)
+    error.sqlstate() == sqlstate::CARDINALITY_VIOLATION || error.is_data_exception()
 }
 
 /// Replaces subqueries with their values or their errors.

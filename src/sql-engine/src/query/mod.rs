@@ -632,8 +632,11 @@ impl Engine {
         running: &RunningQuery,
         logical: &LogicalPlan,
     ) -> Result<(LogicalPlan, Vec<MemoryReservation>)> {
+        let schema = &running.site.schema;
+        let or_null =
+            self.session.scalar_function(unnest::PARTIAL_FUNCTION_OR_NULL).filter(|_| schema.supports_format_24());
         let (plan, domains) =
-            unnest::unnest(logical.clone(), running.light_rows.is_some(), running.site.schema.supports_format_17())
+            unnest::unnest(logical.clone(), running.light_rows.is_some(), schema.supports_format_17(), or_null)
                 .map_err(from_datafusion_error)?;
         let (mut computed, mut reservations) = (Vec::new(), Vec::new());
         for domain in domains {

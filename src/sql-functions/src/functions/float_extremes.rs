@@ -16,8 +16,12 @@ use datafusion::logical_expr::{
 use std::sync::Arc;
 
 pub fn functions() -> Vec<Arc<AggregateUDF>> {
+    min_and_max().into()
+}
+
+pub fn min_and_max() -> [Arc<AggregateUDF>; 2] {
     let make = |inner, is_max| Arc::new(AggregateUDF::from(Extreme { inner, is_max }));
-    vec![make(min_udaf(), false), make(max_udaf(), true)]
+    [make(min_udaf(), false), make(max_udaf(), true)]
 }
 
 /// DataFusion's `min` or `max`, with our accumulator for groups of floats.

@@ -26,7 +26,7 @@ pub mod deferred_error;
 mod digests;
 pub mod exact_numeric;
 mod float_aggregates;
-mod float_extremes;
+pub mod float_extremes;
 pub mod floats;
 mod growing_strings;
 mod hashtext;

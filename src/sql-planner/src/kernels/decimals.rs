@@ -38,7 +38,7 @@ fn apply<T: ArrowPrimitiveType>(
         Kernel::DecimalAdd => pairs.map(|(a, b)| a.add_wrapping(*b)).collect(),
         Kernel::DecimalSubtract => pairs.map(|(a, b)| a.sub_wrapping(*b)).collect(),
         Kernel::DecimalMultiply => pairs.map(|(a, b)| a.mul_wrapping(*b)).collect(),
-        Kernel::Tree | Kernel::TotalTree => return None,
+        Kernel::Tree | Kernel::TotalTree | Kernel::TreeOrNull => return None,
     };
     let nulls = NullBuffer::union(left.nulls(), right.nulls());
     Some(Arc::new(PrimitiveArray::<T>::try_new(values.into(), nulls).ok()?.with_data_type(form.clone())))

@@ -35,11 +35,20 @@ pub enum Kernel {
     DecimalAdd,
     DecimalSubtract,
     DecimalMultiply,
+    /// Like `Tree`, with NULL for a row whose values cause an error. Since format 24.
+    TreeOrNull,
 }
 
-static FUNCTIONS: LazyLock<[Arc<ScalarUDF>; 5]> = LazyLock::new(|| {
-    [Kernel::Tree, Kernel::TotalTree, Kernel::DecimalAdd, Kernel::DecimalSubtract, Kernel::DecimalMultiply]
-        .map(|it| Arc::new(it.into()))
+static FUNCTIONS: LazyLock<[Arc<ScalarUDF>; 6]> = LazyLock::new(|| {
+    [
+        Kernel::Tree,
+        Kernel::TotalTree,
+        Kernel::DecimalAdd,
+        Kernel::DecimalSubtract,
+        Kernel::DecimalMultiply,
+        Kernel::TreeOrNull,
+    ]
+    .map(|it| Arc::new(it.into()))
 });
 
 /// The functions that each instance must register.
@@ -57,9 +66,9 @@ impl Kernel {
         let (form, rows) = (call.return_type(), call.number_rows);
         match (self, &call.args[..]) {
             (
-                Self::Tree | Self::TotalTree,
+                Self::Tree | Self::TotalTree | Self::TreeOrNull,
                 [_, ColumnarValue::Scalar(ScalarValue::Binary(Some(definition))), inputs @ ..],
-            ) => trees::evaluate(definition, inputs, rows, form),
+            ) => trees::evaluate(definition, inputs, rows, form, self == Self::TreeOrNull),
             (_, [_, left, right]) => decimals::compute(self, [left, right], rows, form),
             _ => sql_functions::functions::wrong_types_error(self.name()),
         }
@@ -68,8 +77,14 @@ impl Kernel {
 
 impl ScalarUDFImpl for Kernel {
     fn name(&self) -> &str {
-        [sql_engine::planning::PARTIAL_FUNCTION, "evaluate_total", "exact_add", "exact_subtract", "exact_multiply"]
-            [*self as usize]
+        match self {
+            Self::Tree => sql_engine::planning::PARTIAL_FUNCTION,
+            Self::TotalTree => "evaluate_total",
+            Self::DecimalAdd => "exact_add",
+            Self::DecimalSubtract => "exact_subtract",
+            Self::DecimalMultiply => "exact_multiply",
+            Self::TreeOrNull => sql_engine::planning::PARTIAL_FUNCTION_OR_NULL,
+        }
     }
 
     /// DataFusion takes expressions with equal names for equal, and would print only the start of a definition.
@@ -94,7 +109,7 @@ impl ScalarUDFImpl for Kernel {
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         call_with_memory_accounting(call, |call| match self {
-            Self::Tree | Self::TotalTree => {
+            Self::Tree | Self::TotalTree | Self::TreeOrNull => {
                 call_in_parts(self.name(), call, &|part| self.run(&part).map(ColumnarValue::Array))
             }
             _ => self.run(&call).map(ColumnarValue::Array),

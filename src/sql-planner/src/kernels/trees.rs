@@ -67,18 +67,30 @@ fn read_style(reader: &mut Reader<'_>) -> Result<Style> {
     })
 }
 
-pub fn evaluate(definition: &[u8], inputs: &[ColumnarValue], rows: usize, form: &DataType) -> DfResult<ArrayRef> {
+pub fn evaluate(
+    definition: &[u8],
+    inputs: &[ColumnarValue],
+    rows: usize,
+    form: &DataType,
+    hides_errors: bool,
+) -> DfResult<ArrayRef> {
     // A constant stays a column of one value.
     let column = |input: &ColumnarValue| match input {
         ColumnarValue::Scalar(constant) => constant.to_array(),
         ColumnarValue::Array(column) => Ok(column.clone()),
     };
     let arrays = inputs.iter().map(column).collect::<DfResult<Vec<_>>>()?;
-    let run = || evaluate_arrays(definition, &arrays, rows, form);
+    let run = || evaluate_arrays(definition, &arrays, rows, form, hides_errors);
     if is_folding() { with_work_limit(FOLDING_WORK_MAX, run) } else { run() }.map_err(to_datafusion_error)
 }
 
-fn evaluate_arrays(definition: &[u8], arrays: &[ArrayRef], rows: usize, form: &DataType) -> Result<ArrayRef> {
+fn evaluate_arrays(
+    definition: &[u8],
+    arrays: &[ArrayRef],
+    rows: usize,
+    form: &DataType,
+    hides_errors: bool,
+) -> Result<ArrayRef> {
     let (expr, style) = read_call_definition(definition)?;
     let mut columns = vec![Vec::new().into_iter(); arrays.len()];
     for node in expr.nodes() {
@@ -97,7 +109,10 @@ fn evaluate_arrays(definition: &[u8], arrays: &[ArrayRef], rows: usize, form: &D
                 *cell = value;
             }
         }
-        results.push(Inputs::new(&row, &[], &style).evaluate(&expr)?.into_owned());
+        results.push(match Inputs::new(&row, &[], &style).evaluate(&expr) {
+            Err(error) if hides_errors && error.is_data_exception() => Value::Null,
+            value => value?.into_owned(),
+        });
     }
     forms::write_owned(results, &expr.ty, form)
 }

@@ -17,7 +17,7 @@ use generics::{Plan, Tree};
 use std::sync::Arc;
 
 /// Functions that never fail, whatever their arguments.
-pub const INFALLIBLE_FUNCTIONS: [&str; 20] = [
+pub const INFALLIBLE_FUNCTIONS: [&str; 21] = [
     "apart",
     "as_written",
     "btrim",
@@ -27,6 +27,7 @@ pub const INFALLIBLE_FUNCTIONS: [&str; 20] = [
     "concatenate",
     "date_part",
     "date_trunc",
+    "evaluate_or_null",
     "greatest",
     "json_part",
     "json_part_text",

@@ -35,6 +35,7 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, JoinType};
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::functions::core::expr_fn::coalesce;
+use datafusion::logical_expr::ScalarUDF;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
@@ -50,7 +51,7 @@ pub use outer_types::refresh_outer_types;
 use push::{DecorrelatedPlan, DistinctOuterValues};
 use short_circuit::InputWithSubqueries;
 pub use short_circuit::ShortCircuit;
-pub use simple::{PARTIAL_FUNCTION, has_subquery};
+pub use simple::{PARTIAL_FUNCTION, PARTIAL_FUNCTION_OR_NULL, has_subquery};
 use sql_functions::errors::to_datafusion_error;
 use sql_functions::functions::array_digest::digest_of_array;
 use std::sync::Arc;
@@ -58,18 +59,20 @@ use std::sync::Arc;
 /// Rewrites the correlated subqueries of an unoptimised plan as joins. Also returns the domains that must be
 /// materialized before the plan runs, in order: each may read the earlier ones. `has_few_rows`: the outer query is known
 /// to have few rows, so that a subquery of a select list should look their groups up, and not compute all groups.
+/// `or_null` is `PARTIAL_FUNCTION_OR_NULL`, if all instances have it.
 ///
 /// Errors: `Unsupported` for the few plan nodes that a subquery cannot be correlated through.
 pub fn unnest(
     plan: LogicalPlan,
     has_few_rows: bool,
     supports_format_17: bool,
+    or_null: Option<Arc<ScalarUDF>>,
 ) -> DfResult<(LogicalPlan, Vec<SharedSubplan>)> {
     let has_some = plan.exists(&mut |node| {
         let is_lateral = matches!(node, LogicalPlan::Join(join) if lateral_subquery_of(join).is_some());
         Ok(is_lateral || node.expressions().iter().any(simple::has_subquery))
     })?;
-    let mut unnester = Unnester { name_count: 0, domains: Vec::new(), has_few_rows, supports_format_17 };
+    let mut unnester = Unnester { name_count: 0, domains: Vec::new(), has_few_rows, supports_format_17, or_null };
     let plan = if has_some { unnester.plan(plan)? } else { plan };
     Ok((plan, unnester.domains))
 }
@@ -81,6 +84,7 @@ struct Unnester {
     domains: Vec<SharedSubplan>,
     has_few_rows: bool,
     supports_format_17: bool,
+    or_null: Option<Arc<ScalarUDF>>,
 }
 
 fn unsupported(plan: &LogicalPlan) -> DataFusionError {

@@ -4,9 +4,10 @@ use crate::plan::unnest::{Unnester, column_exprs, same_keys, unsupported};
 use datafusion::common::{Column, JoinType, ScalarValue};
 use datafusion::error::Result as DfResult;
 use datafusion::functions::core::expr_fn::coalesce;
-use datafusion::functions_aggregate::expr_fn::{count, first_value, max, min};
+use datafusion::functions_aggregate::expr_fn::{count, first_value};
 use datafusion::logical_expr::expr::{InSubquery, SetComparison, SetQuantifier};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr, lit, when};
+use sql_functions::functions::float_extremes::min_and_max;
 use sql_functions::functions::single_row_value;
 
 /// A decorrelated subquery: its plan, its value column, and the keys that join it to the outer columns.
@@ -171,8 +172,8 @@ impl Unnester {
         let SubqueryResult { plan: inner, value, keys, outer } = self.subquery_result(outer_rows, plan)?;
         let [rows, values] = self.counts(&inner, &value, &keys, &outer, input)?;
         let (least, greatest) = (self.new_name("least"), self.new_name("greatest"));
-        let aggregates =
-            vec![min(Expr::Column(value.clone())).alias(&least), max(Expr::Column(value)).alias(&greatest)];
+        let [min, max] = min_and_max().map(|function| function.call(vec![Expr::Column(value.clone())]));
+        let aggregates = vec![min.alias(&least), max.alias(&greatest)];
         self.aggregates(&inner, aggregates, &keys, &outer, input)?;
         let [least, greatest] = [least, greatest].map(|name| Expr::Column(Column::new_unqualified(name)));
         let compared = |with: &Expr| binary_expr(x.clone(), op, with.clone());

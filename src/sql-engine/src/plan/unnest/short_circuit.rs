@@ -1,13 +1,14 @@
 //! Restricts a subquery to the outer rows that need it. In `CASE WHEN t.a <> 0 THEN (SELECT 1 / t.a) END`, the subquery
 //! is computed only for rows where the condition holds, so that it does not fail for the others.
 
-use crate::plan::semantics::evaluation_order::may_fail;
+use crate::plan::semantics::evaluation_order::{guard_with_case, may_fail};
 use crate::plan::semantics::shared_values::is_volatile;
-use crate::plan::unnest::{Unnester, has_subquery, outer_columns_of, subquery_of};
+use crate::plan::unnest::{PARTIAL_FUNCTION, Unnester, has_subquery, outer_columns_of, subquery_of};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{Column, JoinType};
+use datafusion::common::{Column, DFSchema, JoinType};
 use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::expr::{InSubquery, SetComparison};
 use datafusion::logical_expr::utils::{conjunction, merge_schema, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Filter, LogicalPlan, Operator, binary_expr, lit};
 use generics::{Plan, Tree};
@@ -97,12 +98,23 @@ impl Unnester {
             before.push(operand.clone());
             Ok(Transformed::yes(operand))
         })?;
-        let expr = changed.data;
+        let mut expr = changed.data;
+        if subquery_of(&expr).is_none() {
+            return Ok(expr);
+        }
+        let condition = self.infallible_conjunction(needed, input.plan.schema())?;
+        // The left operand becomes the key of a join, which is computed for all rows.
+        if let Expr::InSubquery(InSubquery { expr: operand, .. })
+        | Expr::SetComparison(SetComparison { expr: operand, .. }) = &mut expr
+            && let Some(condition) = condition.clone().filter(|_| may_fail(operand, input.plan.schema()))
+        {
+            **operand = guard_with_case(condition, std::mem::take(operand), None);
+        }
         let Some(subquery) = subquery_of(&expr) else { return Ok(expr) };
         if let Some((_, value)) = input.joined.iter().find(|(known, _)| *known == expr) {
             return Ok(value.clone());
         }
-        let rows = rows_needing_subquery(&subquery.subquery, &input.plan, needed)?;
+        let rows = rows_needing_subquery(&subquery.subquery, &input.plan, condition)?;
         let is_shared = rows.is_none() && !is_volatile(&subquery.subquery);
         let value = self.unnest_subquery(expr.clone(), &rows.unwrap_or_else(|| input.plan.clone()), &mut input.plan)?;
         if is_shared {
@@ -110,21 +122,37 @@ impl Unnester {
         }
         Ok(value)
     }
+
+    /// Joins those of the conditions that cannot fail, or can be made so. As filters they could be pushed down to rows
+    /// for which the query never evaluates them. Where it does, the expression that has a condition reports its error.
+    fn infallible_conjunction(&self, conditions: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
+        let mut usable = Vec::new();
+        for condition in conditions {
+            let condition = condition
+                .clone()
+                .transform_up(&mut |part| match (part, &self.or_null) {
+                    (Expr::ScalarFunction(call), Some(or_null)) if call.name() == PARTIAL_FUNCTION => {
+                        Ok(Transformed::yes(or_null.call(call.args)))
+                    }
+                    (other, _) => Ok(Transformed::no(other)),
+                })?
+                .data;
+            let is_boolean = condition.get_type(schema).is_ok_and(|ty| ty == DataType::Boolean);
+            if is_boolean && !condition.is_volatile() && !may_fail(&condition, schema) {
+                usable.push(condition);
+            }
+        }
+        Ok(conjunction(usable))
+    }
 }
 
-/// Returns the rows of `input` for which a subquery must be computed; None for all. Conditions that may fail are left
-/// out: as filters they could be pushed down to rows for which the query never evaluates them.
+/// Returns the rows of `input` for which a subquery must be computed; None for all.
 fn rows_needing_subquery(
     subquery: &LogicalPlan,
     input: &LogicalPlan,
-    needed: &[Expr],
+    condition: Option<Expr>,
 ) -> DfResult<Option<LogicalPlan>> {
-    let schema = input.schema();
-    let is_usable = |condition: &&Expr| {
-        let is_boolean = condition.get_type(schema).is_ok_and(|ty| ty == DataType::Boolean);
-        is_boolean && !condition.is_volatile() && !may_fail(condition, schema)
-    };
-    let Some(condition) = conjunction(needed.iter().filter(is_usable).cloned()) else { return Ok(None) };
+    let Some(condition) = condition else { return Ok(None) };
     if !has_fallible_expr(subquery)? {
         return Ok(None);
     }

@@ -13,6 +13,8 @@ use std::collections::HashSet;
 
 /// The name under which a `Planner` calls anything that fails for some values.
 pub const PARTIAL_FUNCTION: &str = "evaluate";
+/// The same function, with NULL in place of an error.
+pub const PARTIAL_FUNCTION_OR_NULL: &str = "evaluate_or_null";
 
 /// Whether an expression contains a subquery.
 pub fn has_subquery(expr: &Expr) -> bool {
@@ -158,7 +160,14 @@ fn is_equality_correlated_aggregate(plan: &LogicalPlan) -> bool {
     }
     match plan {
         LogicalPlan::Projection(projection) => {
-            projection.expr.iter().all(is_uncorrelated_expr) && is_equality_correlated_aggregate(&projection.input)
+            // DataFusion computes only the last projection for an outer row that has no group.
+            let is_null_without_group = match &*projection.input {
+                LogicalPlan::Projection(inner) => inner.expr.iter().all(is_null_for_nulls),
+                _ => true,
+            };
+            is_null_without_group
+                && projection.expr.iter().all(is_uncorrelated_expr)
+                && is_equality_correlated_aggregate(&projection.input)
         }
         LogicalPlan::Aggregate(aggregate) => {
             aggregate.group_expr.is_empty()
@@ -168,6 +177,20 @@ fn is_equality_correlated_aggregate(plan: &LogicalPlan) -> bool {
                     split_conjunction(predicate).into_iter().all(is_equality_correlation)
                 })
         }
+        _ => false,
+    }
+}
+
+/// Whether an expression is sure to be NULL if all its columns are.
+fn is_null_for_nulls(expr: &Expr) -> bool {
+    match expr {
+        Expr::Column(_) => true,
+        Expr::Alias(alias) => is_null_for_nulls(&alias.expr),
+        Expr::Cast(cast) => is_null_for_nulls(&cast.expr),
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.is_numerical_operators() => {
+            is_null_for_nulls(left) || is_null_for_nulls(right)
+        }
+        Expr::ScalarFunction(call) => call.func.inner().is_strict() && call.args.iter().any(is_null_for_nulls),
         _ => false,
     }
 }

@@ -4,7 +4,10 @@ use model::{Code, Error, Result, Value};
 use sql_syntax::UNNAMED_COLUMN;
 use sql_syntax::literal::{expression, expression_not_ordinal};
 use sql_syntax::walk;
-use sqlparser::ast::{self, Expr, GroupByExpr, Ident, OrderByKind, Query, Select, SelectItem, ValueWithSpan};
+use sqlparser::ast::{
+    self, CastKind, DataType, Distinct, Expr, GroupByExpr, Ident, OrderByKind, Query, Select, SelectItem,
+    UnaryOperator, ValueWithSpan,
+};
 
 /// The error of a call with too many or too few parameters.
 pub fn wrong_count_error(wanted: usize, given: usize) -> Error {
@@ -36,10 +39,27 @@ impl Substitution<'_> {
         self.params.get(number.checked_sub(1)?)
     }
 
-    /// `ORDER BY ?` sorts by a constant even if it is an integer, and not by an output column.
-    fn not_ordinal(&self, expr: &mut Expr) {
-        if let Some(value) = self.value(expr) {
-            *expr = expression_not_ordinal(value);
+    /// `ORDER BY ?` sorts by a constant. A bare literal there is the position of an output column, or an error.
+    fn not_ordinal(&self, key: &mut Expr) {
+        let typed = |value, data_type| Expr::Cast {
+            kind: CastKind::Cast,
+            expr: Box::new(expression(value)),
+            data_type,
+            array: false,
+            format: None,
+        };
+        match (self.value(key), key) {
+            (Some(value @ (Value::Null | Value::Text(_) | Value::Uuid(_))), key) => *key = typed(value, DataType::Text),
+            (Some(value @ Value::Boolean(_)), key) => *key = typed(value, DataType::Boolean),
+            (Some(value @ Value::Bytes(_)), key) => *key = typed(value, DataType::Bytea),
+            (Some(value), key) => *key = expression_not_ordinal(value),
+            (None, Expr::Nested(inner)) => self.not_ordinal(inner),
+            (None, Expr::UnaryOp { op: UnaryOperator::Minus, expr }) => {
+                if let Some(value) = self.value(expr) {
+                    **expr = expression_not_ordinal(value);
+                }
+            }
+            _ => {}
         }
     }
 }
@@ -64,6 +84,9 @@ impl walk::RewritingVisitor for Substitution<'_> {
             }
         }
         if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {
+            keys.iter_mut().for_each(|key| self.not_ordinal(key));
+        }
+        if let Some(Distinct::On(keys)) = &mut select.distinct {
             keys.iter_mut().for_each(|key| self.not_ordinal(key));
         }
         Ok(())

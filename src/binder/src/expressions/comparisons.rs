@@ -143,7 +143,13 @@ impl<'a> Binder<'a> {
             subject = Some(std::mem::replace(value, Expr::new(Operation::Subject, [], value.ty.clone())));
         }
         for (name, bound) in names.into_iter().zip(bounds) {
-            let (value, bound) = (self.copy_operand(&value)?, self.operand(bound)?);
+            let (mut value, bound) = (self.copy_operand(&value)?, self.operand(bound)?);
+            // The first comparison gives a parameter its type.
+            if let Operand::Value(Expr { operation: Operation::Parameter(position), ty, .. }) = &mut value
+                && ty.is_unknown()
+            {
+                ty.clone_from(&self.parameters[*position]);
+            }
             tests.push(self.apply_binary(value, name, bound)?);
         }
         let test = Expr::predicate(operation, tests);

@@ -5,7 +5,7 @@ use crate::resolve::order::sort_columns_of;
 use crate::resolve::outputs::{Output, OutputNaming};
 use crate::resolve::scope::{Column, QueryLevel, Relation, Scope, unused_name, with_name_hint};
 use crate::rewrite::{binary, boolean, call};
-use model::{Code, Error, Result, Table};
+use model::{Code, ColumnType, Error, Result, Table};
 use pgcatalog::relations::{self, PG_CATALOG, RelationKind};
 use sql_cluster::{HIDDEN_COLUMNS_SCHEMA, SystemColumns};
 use sql_syntax::PUBLIC_SCHEMA;
@@ -264,7 +264,7 @@ impl Resolver<'_> {
             let both = self.levels.pop().and_then(|mut level| level.scopes.pop()).unwrap_or_default();
             return Ok(one_side(both, sides, shows));
         }
-        let (common, condition) = common_columns(&left, &right, &names, supplier)?;
+        let (common, condition) = common_columns(&left, &right, &names, supplier, self.schema.uses_binder())?;
         *constraint = JoinConstraint::On(condition);
         let sides = [left.columns.len(), left.relations.len()];
         let mut both = one_side(left.merge(right)?, sides, shows);
@@ -320,7 +320,13 @@ fn common_names(left: &Scope, right: &Scope) -> Result<Vec<String>> {
 /// Returns the common columns of two sides, and the condition that they are equal.
 ///
 /// Errors: `NoSuchColumn`; `InvalidStatement` for a name that is ambiguous on one side.
-fn common_columns(left: &Scope, right: &Scope, names: &[String], supplier: Side) -> Result<(Vec<Column>, Expr)> {
+fn common_columns(
+    left: &Scope,
+    right: &Scope,
+    names: &[String],
+    supplier: Side,
+    uses_binder: bool,
+) -> Result<(Vec<Column>, Expr)> {
     let of = |side: &Scope, name: &String| match side.unique_column(name)? {
         Some(column) => Ok(column.expr.clone()),
         None => {
@@ -337,16 +343,43 @@ fn common_columns(left: &Scope, right: &Scope, names: &[String], supplier: Side)
             Some(before) => binary(before, BinaryOperator::And, equal),
             None => equal,
         });
-        let expr = match supplier {
-            Side::Left => l,
-            Side::Right => r,
-            Side::Either => call("coalesce", vec![l, r]),
+        // Only `coalesce` has the common type, but a plain column can use an index.
+        let types = stored_type(left, &l).zip(stored_type(right, &r)).filter(|_| uses_binder);
+        let expr = match (supplier, types) {
+            (Side::Left, Some((own, other))) if is_converted(own, other) => call("coalesce", vec![l, r]),
+            (Side::Right, Some((other, own))) if is_converted(own, other) => call("coalesce", vec![r, l]),
+            (Side::Left, _) => l,
+            (Side::Right, _) => r,
+            (Side::Either, _) => call("coalesce", vec![l, r]),
         };
         common.push(Column { name: name.clone(), expr });
     }
     let mut condition = condition.unwrap_or_else(|| boolean(true));
     balance(&mut condition);
     Ok((common, condition))
+}
+
+/// The type of a column of a stored table.
+fn stored_type(scope: &Scope, expr: &Expr) -> Option<ColumnType> {
+    scope.relations.iter().find_map(|relation| {
+        let (table, column) = (relation.table.as_ref()?, relation.columns.iter().position(|it| it.expr == *expr)?);
+        table.visible_positions().nth(column).map(|at| table.columns[at].ty)
+    })
+}
+
+/// Whether a number or a time of the type `own` is converted when it is merged with one of the type `other`.
+fn is_converted(own: ColumnType, other: ColumnType) -> bool {
+    use ColumnType as T;
+    let rank = |ty| match ty {
+        T::SmallInt | T::Date => Some(0),
+        T::Integer | T::Timestamp => Some(1),
+        T::BigInt | T::TimestampTz => Some(2),
+        T::Decimal { .. } | T::Numeric { .. } => Some(3),
+        T::Real => Some(4),
+        T::Double => Some(5),
+        _ => None,
+    };
+    rank(own).zip(rank(other)).is_some_and(|(own, other)| own < other)
 }
 
 /// Merges comma-separated tables into one join tree if a LATERAL inside a join may reference an earlier one. The

@@ -79,6 +79,7 @@ pub(super) fn typed_text(
         compared: Vec::new(),
         tables: Vec::new(),
         has_other_relations: false,
+        choice_depth: 0,
     };
     uses.statement(&mut statement.clone())?;
     let casts = uses.into_casts();
@@ -132,6 +133,8 @@ struct Uses<'a> {
     tables: Vec<Arc<Table>>,
     /// Whether a name may mean a column of something else than `tables`.
     has_other_relations: bool,
+    /// The number of enclosing expressions that may skip an operand.
+    choice_depth: usize,
 }
 
 impl Uses<'_> {
@@ -274,6 +277,7 @@ impl RewritingVisitor for Uses<'_> {
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         use BinaryOperator as Op;
+        self.choice_depth += usize::from(may_skip_operand(expr));
         match &*expr {
             Expr::Value(_) => {
                 let found = self.parameter(expr);
@@ -289,10 +293,34 @@ impl RewritingVisitor for Uses<'_> {
             Expr::Cast { expr, data_type, .. } => {
                 let target = sql_syntax::types::column_type(data_type).ok();
                 let target = target.map(|ty| Type::of_spelling(ty, sql_syntax::types::spelling(data_type)).0);
-                self.keep_plain(expr, |ty| Some(ty) == target || matches!(ty, Type::TEXT | Type::VARCHAR));
+                // A literal is read before the statement runs, so no condition could protect its cast.
+                let is_certain = self.choice_depth == 0;
+                self.keep_plain(expr, |ty| {
+                    Some(ty) == target || matches!(ty, Type::TEXT | Type::VARCHAR) && is_certain
+                });
             }
             _ => {}
         }
         Ok(())
+    }
+
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        self.choice_depth -= usize::from(may_skip_operand(expr));
+        Ok(())
+    }
+}
+
+/// Whether an expression may not evaluate an operand. An AND counts only after a test of a parameter alone, as in
+/// `$1 <> '' AND day > $1::date`, so that `a = $1 AND b = $2::uuid` is still a statement on keys.
+fn may_skip_operand(expr: &Expr) -> bool {
+    let tests_parameter = |mut test: &Expr| loop {
+        test = match test {
+            Expr::Nested(inner) | Expr::Cast { expr: inner, .. } | Expr::BinaryOp { left: inner, .. } => inner,
+            other => break placeholder(other).is_some(),
+        };
+    };
+    match expr {
+        Expr::BinaryOp { left, op: BinaryOperator::And, .. } => tests_parameter(left),
+        other => matches!(other, Expr::Case { .. } | Expr::BinaryOp { op: BinaryOperator::Or, .. }),
     }
 }

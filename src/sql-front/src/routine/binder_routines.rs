@@ -216,6 +216,8 @@ fn written_default(routine: &Routine, parameter: &Parameter, schema: &dyn Schema
         Some(value) if is_padded && schema.uses_binder() => {
             Ok(literal::expression(&settle(value.clone(), &unconstrained_type(parameter.ty))))
         }
+        // `ARRAY[]` and `ARRAY[NULL]` would be arrays of text.
+        Some(array @ model::Value::Array(_)) if schema.uses_binder() => Ok(literal::cast_operand(array)),
         _ => stored_default(routine, parameter, schema),
     }
 }

@@ -24,6 +24,7 @@ use sql_functions::functions::infinite_times::only_finite;
 use sql_functions::functions::window_lists::window_variant_name;
 use sqlparser::ast::WindowFrameUnits as Units;
 use std::sync::Arc;
+use zones::TimeZone;
 
 /// Ends the name of an entry for IGNORE NULLS.
 const IGNORING_NULLS: &str = "_ignoring_nulls";
@@ -209,7 +210,17 @@ impl Planner<'_> {
         let form = match key.ty.base() {
             Base::FLOAT4 | Base::FLOAT8 => Some(DataType::Float64),
             Base::DATE | Base::TIMESTAMP => Some(general_form(&Base::TIMESTAMP.into())),
-            Base::TIMESTAMPTZ => self.style.time_zone.is_utc().then(|| key.form.clone()),
+            Base::TIMESTAMPTZ => {
+                // DataFusion adds days and months in UTC.
+                let zone = self.style.time_zone;
+                let is_same_in_utc = |offset: &Lowered| match offset.as_constant() {
+                    Some(Value::Text(text)) => text
+                        .parse::<Interval>()
+                        .is_ok_and(|it| it.months == 0 && (it.days == 0 || matches!(zone, TimeZone::Fixed(_)))),
+                    _ => false,
+                };
+                (zone.is_utc() || offsets.iter().all(is_same_in_utc)).then(|| key.form.clone())
+            }
             _ => {
                 let digits =
                     offsets.iter().fold(Digits::of(&key.form), |all, it| Some(all?.max(Digits::of(&it.form)?)));

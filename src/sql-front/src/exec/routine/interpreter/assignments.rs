@@ -112,7 +112,10 @@ impl Interpreter<'_> {
     fn change(&self, target: &Target, datum: Datum) -> Result<Change> {
         let variable = target.variable;
         let converted = if self.is_whole_record(target) {
-            let record = record_of_datum(datum)?;
+            let record = record_of_datum(match datum {
+                Datum::Scalar(given) => self.argument(variable, given)?,
+                record => record,
+            })?;
             Datum::Record(match &self.compiled.types[variable] {
                 StoredType::Row(ty) => settle_record(convert_record(record, ty, self.zone())?),
                 // After NULL is assigned, the fields that the record had read as NULL.

@@ -177,7 +177,7 @@ impl<'a> Interpreter<'a> {
         Ok(())
     }
 
-    /// A parameter of a row type gets its argument as text.
+    /// A parameter or a variable of a row type gets a computed row as its text.
     fn argument(&self, variable: usize, given: Scalar) -> Result<Datum> {
         let (StoredType::Row(ty), Value::Text(row)) = (&self.compiled.types[variable], &given.value) else {
             return Ok(Datum::Scalar(given));

@@ -121,3 +121,20 @@ def test_a_condition_protects_the_cast_of_a_parameter(pair, executor):
         "id = CASE WHEN %(p)s::text = 'ann' THEN NULL ELSE %(p)s::int END",
     ]:
         assert_same(pair, [(f"SELECT id FROM t WHERE {condition} ORDER BY id", {"p": it}) for it in ("1", "ann", "2")])
+
+
+def test_a_frame_over_an_infinite_date_is_out_of_range(pair):
+    query = "SELECT count(*) OVER (ORDER BY d RANGE '1 day' PRECEDING) FROM (VALUES ('infinity'::date)) v (d)"
+    assert outcome(pair[0], query) == "22008"
+
+
+def test_the_form_of_normalize_is_no_column(pair):
+    execute_in_both(
+        pair,
+        """CREATE TABLE t (s text CHECK (normalize(s, NFC) <> ''),
+            d text GENERATED ALWAYS AS (normalize(s, nfd)) STORED);
+        CREATE INDEX ON t (normalize(s, NFKC));
+        CREATE VIEW v AS SELECT normalize(lower(s), NFKD) AS k FROM t;
+        INSERT INTO t VALUES (chr(233))""",
+    )
+    assert_same(pair, ["SELECT * FROM t, v"])

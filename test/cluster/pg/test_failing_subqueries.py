@@ -56,7 +56,8 @@ def test_a_condition_protects_a_correlated_subquery(pair):
     execute_in_both(
         pair,
         """CREATE TABLE t (id int PRIMARY KEY, j jsonb, s text, n int);
-        INSERT INTO t VALUES (1, '[1, 2]', '1', 1), (2, '{"k": 1}', 'xx', 0), (3, NULL, NULL, NULL), (4, '5', 'yy', 0)""",
+        INSERT INTO t VALUES (1, '[1, 2]', '1', 1), (2, '{"k": 1}', 'xx', 0),
+            (3, NULL, NULL, NULL), (4, '5', 'yy', 0)""",
     )
     guards = ["jsonb_typeof(j) = 'array'", "j -> 0 = '1'", "length(s) = 1", "s ~ '^[0-9]+$'", "n <> 0"]
     conditions = [

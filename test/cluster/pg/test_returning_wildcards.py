@@ -120,7 +120,8 @@ def test_columns_with_their_schema(pair, schema):
 def test_a_table_with_a_trigger(tables):
     execute_in_both(
         tables,
-        """CREATE FUNCTION doubled() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.n := NEW.n * 2; RETURN NEW; END $$;
+        """CREATE FUNCTION doubled() RETURNS trigger LANGUAGE plpgsql AS $$
+            BEGIN NEW.n := NEW.n * 2; RETURN NEW; END $$;
         CREATE TRIGGER doubled BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION doubled()""",
     )
     assert assert_same_results(tables, "UPDATE t SET n = 4 FROM u WHERE u.id = t.id RETURNING *")

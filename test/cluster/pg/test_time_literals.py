@@ -52,7 +52,8 @@ def test_defaults(zoned):
 def test_indexes_and_generated_columns(zoned, instant):
     execute_in_both(
         zoned,
-        f"""CREATE TABLE t (id int PRIMARY KEY, at timestamptz, is_late bool GENERATED ALWAYS AS (at > {instant}) STORED);
+        f"""CREATE TABLE t (id int PRIMARY KEY, at timestamptz,
+            is_late bool GENERATED ALWAYS AS (at > {instant}) STORED);
         CREATE INDEX ON t (id) WHERE at > {instant};
         CREATE INDEX ON t ((t.at > {instant}));
         INSERT INTO t {ROWS}""",
@@ -68,7 +69,7 @@ def test_constraints_show_the_offset(zoned):
         zoned,
         f"""CREATE DOMAIN recent AS timestamptz CHECK (VALUE > '2024-07-01');
         CREATE TABLE t (a timestamptz CHECK (a > '2024-07-01'), b timestamptz, c recent, d date CHECK (d > '7/1/2024'));
-        ALTER TABLE t ADD CONSTRAINT added CHECK (b BETWEEN '2024-07-01' AND '2024-07-01 03:00' AND a::text <> '2024-07-01');
+        ALTER TABLE t ADD CHECK (b BETWEEN '2024-07-01' AND '2024-07-01 03:00' AND a::text <> '2024-07-01');
         {ELSEWHERE}""",
     )
     times = [f"2024-{time}+00" for time in ("06-30 18:00", "06-30 19:00", "07-01 01:00", "07-01 05:00", "07-02 00:00")]

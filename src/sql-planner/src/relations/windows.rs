@@ -177,6 +177,11 @@ impl Planner<'_> {
                         let text = call("range_key(numeric)", [window.order[0].value.clone()], Type::TEXT)?;
                         self.lower(&text, input)?
                     }
+                    // Arrow's cast would fail for an infinite date, with a message of its own.
+                    _ if key.ty.base() == Base::DATE => {
+                        let start = call("::timestamp(date)", [window.order[0].value.clone()], Base::TIMESTAMP.into())?;
+                        self.lower(&start, input)?
+                    }
                     _ => Lowered { expr: sort.expr.clone(), ..key },
                 };
                 let widened = widened.cast_to(&form)?;

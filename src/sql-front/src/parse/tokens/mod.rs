@@ -17,6 +17,7 @@ pub(crate) mod interval_precision;
 pub(super) mod key_storage;
 pub(super) mod locking;
 pub(crate) mod named_arguments;
+pub(super) mod normal_forms;
 pub(super) mod only;
 pub(crate) mod parentheses;
 pub(super) mod path_names;

@@ -2,7 +2,7 @@
 //!
 //! Unsupported clauses are rejected. A multi-column assignment becomes one assignment per column.
 
-use crate::parse::{StatementParser, assigned_rows};
+use crate::parse::{StatementParser, assigned_rows, public_columns};
 use crate::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, Statement, Update};
 use model::namespace::stored_name;
 use model::{Code, Error, Result};
@@ -12,7 +12,7 @@ use sql_syntax::call::{ExprRewriteHazards, row_values};
 use sql_syntax::parts::{attach_with, column, select};
 use sql_syntax::position::Position;
 use sql_syntax::walk;
-use sql_syntax::{Name, PUBLIC_SCHEMA, fold_case, has_only_body};
+use sql_syntax::{Name, fold_case, has_only_body};
 use sqlparser::ast::{
     self, AssignmentTarget, Expr, FromTable, Query, SelectItem, SetExpr, TableFactor, UpdateTableFromKind, With,
 };
@@ -22,7 +22,8 @@ const ARRAY_PARTS_MAX: usize = 32;
 
 impl StatementParser<'_> {
     /// Converts a DML statement and the WITH clause before it.
-    pub(crate) fn convert_dml(&self, statement: ast::Statement, with: Option<With>) -> Result<Statement> {
+    pub(crate) fn convert_dml(&self, mut statement: ast::Statement, with: Option<With>) -> Result<Statement> {
+        public_columns::drop_schema(&mut statement)?;
         if with.is_some() {
             self.reject_if(
                 has_subquery_after_write(&statement),
@@ -89,7 +90,7 @@ impl StatementParser<'_> {
             None => InsertSource::Defaults,
             Some(query) => self.insert_source(query)?,
         };
-        let returning = returning(insert.returning, &table)?;
+        let returning = returning(insert.returning, &table);
         Ok(Insert {
             table,
             alias,
@@ -168,7 +169,7 @@ impl StatementParser<'_> {
         let assignments = self.assignments(update.assignments, alias.as_ref().unwrap_or(&table))?;
         let mut selection = update.selection;
         selection.iter_mut().for_each(balance);
-        let returning = returning(update.returning, &table)?;
+        let returning = returning(update.returning, &table);
         Ok(Update { with, table, alias, assignments, from, selection, returning })
     }
 
@@ -236,7 +237,7 @@ impl StatementParser<'_> {
         using.iter_mut().for_each(balance);
         let mut selection = delete.selection;
         selection.iter_mut().for_each(balance);
-        let returning = returning(delete.returning, &table)?;
+        let returning = returning(delete.returning, &table);
         Ok(Delete { with, table, alias, using, selection, returning })
     }
 
@@ -285,31 +286,8 @@ fn has_query(tree: &impl walk::Tree) -> bool {
     walk::read(tree, &mut Queries).is_err()
 }
 
-/// Leaves the schemas out of the columns of a RETURNING, whose tables are known by their bare names when it is computed.
-fn returning(mut items: Option<Vec<SelectItem>>, table: &Name) -> Result<Option<Vec<SelectItem>>> {
-    struct BareNames {
-        depth: usize,
-    }
-    impl walk::RewritingVisitor for BareNames {
-        fn enter_query(&mut self, _: &mut Query) -> Result<()> {
-            self.depth += 1;
-            Ok(())
-        }
-
-        fn leave_query(&mut self, _: &mut Query) -> Result<()> {
-            self.depth -= 1;
-            Ok(())
-        }
-
-        fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-            if let (Expr::CompoundIdentifier(parts), 0) = (expr, self.depth)
-                && matches!(&parts[..], [schema, _, _] if fold_case(schema).text == PUBLIC_SCHEMA)
-            {
-                parts.remove(0);
-            }
-            Ok(())
-        }
-    }
+/// Also leaves the schema out of a wildcard of the changed table, which RETURNING knows by its bare name.
+fn returning(mut items: Option<Vec<SelectItem>>, table: &Name) -> Option<Vec<SelectItem>> {
     for item in items.iter_mut().flatten() {
         balance(item);
         if let SelectItem::QualifiedWildcard(ast::SelectItemQualifiedWildcardKind::ObjectName(name), _) = item
@@ -319,7 +297,7 @@ fn returning(mut items: Option<Vec<SelectItem>>, table: &Name) -> Result<Option<
             name.0.remove(0);
         }
     }
-    walk::change(&mut items, &mut BareNames { depth: 0 }).map(|()| items)
+    items
 }
 
 /// An expression; None for DEFAULT, which the parser takes for a name.

@@ -12,7 +12,7 @@
 
 use crate::parse::clauses::reject_unsupported_in_statement;
 use crate::parse::dml::none_if_default_keyword;
-use crate::parse::{StatementParser, word_is};
+use crate::parse::{StatementParser, public_columns, word_is};
 use crate::statement::{Assignment, Compound, Delete, Insert, InsertSource, OnConflict, Statement, Update};
 use model::{Code, Error, Result, Value};
 use sql_syntax::balance::balance;
@@ -112,7 +112,8 @@ impl StatementParser<'_> {
 
     fn checked<T: Tree>(&self, mut tree: T) -> Result<T> {
         balance(&mut tree);
-        reject_unsupported_in_statement(&mut tree, &self.calls).map(|()| tree)
+        reject_unsupported_in_statement(&mut tree, &self.calls)?;
+        public_columns::drop_schema(&mut tree).map(|()| tree)
     }
 
     fn merge_expr(&mut self) -> Result<Expr> {
@@ -155,6 +156,7 @@ impl StatementParser<'_> {
         self.expect_word("SET")?;
         let mut written = self.parse_with(|parser| parser.parse_comma_separated(Parser::parse_assignment))?;
         written.iter_mut().try_for_each(|it| reject_unsupported_in_statement(&mut it.value, &self.calls))?;
+        written.iter_mut().try_for_each(|it| public_columns::drop_schema(&mut it.value))?;
         self.assignments(written, table).map(Action::Update)
     }
 

@@ -24,6 +24,7 @@ mod merge;
 pub(super) mod name_scope;
 mod notifications;
 pub(crate) mod old_rules;
+mod public_columns;
 mod query_names;
 pub mod redact;
 mod respelling;

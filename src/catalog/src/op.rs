@@ -326,6 +326,7 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.needs_format_24() => FORMAT_24,
             Op::SchemaPrepare { change, .. } if change.needs_format_23() => FORMAT_WITH_WIDE_NUMBERS,
             Op::SchemaPrepare { change, .. } if change.needs_format_22() => FORMAT_WITH_BINDER,
             Op::SchemaPrepare { change, .. } if change.needs_format_21() => FORMAT_WITH_SORT_KEYS,

@@ -45,6 +45,9 @@ pub struct SqlExpression {
     /// The zone in which it computes, unless that is UTC or has no effect. Since format 17.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     time_zone: Option<String>,
+    /// The order in which a conversion reads the numbers of a date, unless that is MDY. Since format 24.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub date_order: Option<String>,
     /// Set by the first evaluation.
     #[serde(skip)]
     evaluator: OnceLock<Arc<dyn Evaluator>>,
@@ -52,7 +55,7 @@ pub struct SqlExpression {
 
 impl SqlExpression {
     pub fn new(text: String, inputs: Vec<ColumnType>, rules: Option<SqlRules>, time_zone: Option<String>) -> Self {
-        Self { text, inputs, rules, time_zone, evaluator: OnceLock::new() }
+        Self { text, inputs, rules, time_zone, date_order: None, evaluator: OnceLock::new() }
     }
 
     /// The same expression with a plan of the caller's, such as one for another time zone than UTC.
@@ -119,6 +122,7 @@ impl PartialEq for SqlExpression {
             && self.inputs == other.inputs
             && self.rules == other.rules
             && self.time_zone == other.time_zone
+            && self.date_order == other.date_order
     }
 }
 

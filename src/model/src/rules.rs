@@ -76,6 +76,11 @@ impl SchemaChange {
             || self.parts().iter().any(|part| part.has_type(ColumnType::has_wide_numbers))
     }
 
+    /// Whether an expression in this change records the order of dates.
+    pub fn needs_format_24(&self) -> bool {
+        self.has_rules(|_| false, |it| it.sql_step().is_some_and(|sql| sql.date_order.is_some()))
+    }
+
     fn has_rules(&self, is_wanted: fn(SqlRules) -> bool, records: fn(&CompiledExpression) -> bool) -> bool {
         self.parts().iter().any(|part| match part {
             _ if part.has_expression(records) => true,

@@ -4,6 +4,7 @@ use crate::Schema;
 use model::expression::SqlExpression;
 use model::rules::SqlRules;
 use model::{Code, Error, Result};
+use postgres::datetime::DateOrder;
 use postgres::dialect::Dialect;
 use zones::TimeZone;
 
@@ -52,7 +53,8 @@ impl Rules {
 
     /// Errors: `InvalidStatement` if this instance does not know the expression's time zone.
     pub fn of_expression(expression: &SqlExpression) -> Result<Self> {
-        let rules = Self::new(expression.rules());
+        let mut rules = Self::new(expression.rules());
+        rules.dialect.date_order = expression.date_order.as_deref().and_then(DateOrder::of_style);
         let Some(name) = expression.time_zone() else { return Ok(rules) };
         TimeZone::parse(name).map(|zone| rules.in_zone(zone)).ok_or_else(|| {
             Error::new(Code::InvalidStatement, format!("time zone \"{name}\" of a table's definition is unknown"))

@@ -96,7 +96,8 @@ def test_now_is_the_start_of_each_transaction(conn):
             found = conn.execute("SELECT count(*) FROM visit WHERE at = now() AND at = 'now' AND day = current_date")
             assert found.fetchone() == (4,)
     assert outcome(conn, "INSERT INTO visit DEFAULT VALUES RETURNING day") == [[b"1970-01-01"]]
-    assert outcome(conn, "ALTER TABLE visit ADD CHECK (day <= 'today')") == "22007"
+    conn.execute("ALTER TABLE visit ADD CHECK (day < 'tomorrow')")
+    assert outcome(conn, "INSERT INTO visit (day) VALUES (current_date + 2)") == "23514"
 
 
 def test_a_view_has_no_date_that_depends_on_its_reader(conn):

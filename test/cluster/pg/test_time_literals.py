@@ -127,3 +127,26 @@ def test_a_global_table_is_converted_only_in_utc(pair):
     assert outcome(ours, "ALTER TABLE g ALTER c TYPE timestamptz") == "0A000"
     assert outcome(ours, "INSERT INTO g (at) VALUES ('2024-07-01 03:00+00')") == "23514"
     assert outcome(ours, "INSERT INTO g (at) VALUES ('2024-07-01 05:00+00')") == []
+
+
+def test_a_constraint_follows_its_column_into_the_zone(zoned):
+    execute_in_both(
+        zoned,
+        """CREATE TABLE t (c timestamp CHECK (c >= '2020-01-01'));
+        INSERT INTO t VALUES ('2020-01-01 01:00');
+        ALTER TABLE t ALTER c TYPE timestamptz""",
+    )
+    assert_same(zoned, [f"INSERT INTO t VALUES ('{time}')" for time in ("2019-12-31 22:00", "2020-01-01 02:00")])
+
+
+@pytest.mark.parametrize("order", ["MDY", "DMY", "YMD"])
+@pytest.mark.parametrize("ty", ["date", "timestamp", "timestamptz"])
+def test_a_conversion_reads_dates_in_the_order_of_its_session(pair, order, ty):
+    execute_in_both(
+        pair,
+        f"""SET DateStyle = 'ISO, {order}';
+        CREATE TABLE t (c text);
+        INSERT INTO t VALUES ('01/02/03');
+        ALTER TABLE t ALTER c TYPE {ty} USING c::{ty}""",
+    )
+    assert_same(pair, ["SELECT * FROM t"])

@@ -3,7 +3,7 @@
 use crate::ddl::function_calls;
 use crate::ddl::new_column::FillInputs;
 use crate::parse::ddl::check_text;
-use crate::program::literals::{Place, with_fixed_times};
+use crate::program::literals::{Place, with_fixed_times, with_fixed_times_in};
 use crate::program::{
     AllowedSteps, ExprContext, Scope, ScopeColumn, columns_of, compile_for_column, compile_with_cast, is_assignable,
     rules_of, type_class_of,
@@ -75,8 +75,18 @@ pub(crate) fn type_change_alterations(
         alterations.push(Alteration::SetDomain { column: column.name.clone(), domain: domain.clone() });
     }
     for check in table.checks.iter().filter(is_affected) {
-        let Some(expr) = condition_of(check, table)? else { continue };
-        let form = AllowedSteps::with_rules(rules_of(&check.program)?, schema);
+        let Some(mut expr) = condition_of(check, table)? else { continue };
+        let mut rules = rules_of(&check.program)?;
+        // Its local times become instants in the same zone as the values do.
+        if ty.scalar() == ColumnType::TimestampTz && column.ty != ty && !form.rules().dialect.time_zone.is_utc() {
+            expr = with_fixed_times_in(&after, &expr, None, schema, form.rules())?;
+            rules = if form.rules().uses_binder() && rules.uses_binder() {
+                rules.in_zone(form.rules().dialect.time_zone)
+            } else {
+                rules
+            };
+        }
+        let form = AllowedSteps::with_rules(rules, schema);
         let program = compile_check(check, &function_calls::inline(&expr, Some(&after), schema)?, &after, form)?;
         if program.steps != check.program.steps {
             alterations.insert(0, Alteration::DropCheck { name: check.name.clone() });

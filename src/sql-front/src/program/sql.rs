@@ -11,6 +11,7 @@ use model::program::Step;
 use model::temporal::MICROS_PER_DAY;
 use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Result, Value, text};
+use postgres::datetime::{DateOrder, is_date_or_time};
 use sql_cluster::expression;
 use sql_cluster::rules::Rules;
 use sql_syntax::call::{AS_NUMERIC, TRIM_PADDING, builtin_call};
@@ -99,7 +100,13 @@ pub(super) fn compile_by_rules(
     // A default that varies is computed for each statement, in the zone of its session.
     let varies = steps.iter().any(|step| matches!(step, Step::Now | Step::Random | Step::NewUuid));
     let zone = if is_stored && !varies { zone_to_record(&text, &types, rules) } else { None };
-    let sql = SqlExpression::new(text, types, rules.recorded, zone.map(|it| it.to_string()));
+    let reads_dates = scope.context == ExprContext::Conversion
+        && rules.uses_binder()
+        && target.is_some_and(is_date_or_time)
+        && types.iter().any(|ty| text::is_text(ty.scalar()));
+    let mut sql = SqlExpression::new(text, types, rules.recorded, zone.map(|it| it.to_string()));
+    let order = rules.dialect.date_order.filter(|order| reads_dates && *order != DateOrder::Mdy);
+    sql.date_order = order.map(|order| order.name().to_owned());
     let is_wide = scope.context == ExprContext::Conversion && rules.has_wide_numbers() && planned.may_exceed_scale();
     let ty = if is_wide { Some(ColumnType::NUMERIC) } else { planned.result_type() };
     steps.push(Step::Sql(Box::new(if is_stored { sql } else { sql.with_evaluator(planned) })));

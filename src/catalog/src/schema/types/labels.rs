@@ -203,7 +203,9 @@ impl Renamer<'_> {
                 Step::Sql(sql) if self.label.may_be_in(sql.text()) => {
                     let text = (self.rewrite)(&self.object, StoredText::of_step(sql, assigned_to))?;
                     let zone = sql.time_zone().map(str::to_owned);
+                    let date_order = sql.date_order.take();
                     **sql = SqlExpression::new(text, sql.inputs().to_vec(), sql.rules(), zone);
+                    sql.date_order = date_order;
                 }
                 // Basic steps do not record the types of their constants.
                 Step::Constant(Value::Text(text)) if *text == self.label.from => {

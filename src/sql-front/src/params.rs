@@ -54,6 +54,10 @@ impl Substitution<'_> {
             (Some(value @ Value::Bytes(_)), key) => *key = typed(value, DataType::Bytea),
             (Some(value), key) => *key = expression_not_ordinal(value),
             (None, Expr::Nested(inner)) => self.not_ordinal(inner),
+            (None, Expr::Tuple(keys)) => keys.iter_mut().for_each(|key| self.not_ordinal(key)),
+            (None, Expr::GroupingSets(sets) | Expr::Rollup(sets) | Expr::Cube(sets)) => {
+                sets.iter_mut().flatten().for_each(|key| self.not_ordinal(key));
+            }
             (None, Expr::UnaryOp { op: UnaryOperator::Minus, expr }) => {
                 if let Some(value) = self.value(expr) {
                     **expr = expression_not_ordinal(value);

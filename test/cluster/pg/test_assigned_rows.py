@@ -32,6 +32,7 @@ QUERIES = [
     "SELECT parent, 1 FROM s {where} UNION SELECT 9, 9 ORDER BY 1 LIMIT 1",
     "WITH w AS (SELECT x FROM s {where}) SELECT min(x), 1 FROM w",
     "SELECT p, q FROM s, pair(x) {where} ORDER BY q LIMIT 1",
+    "SELECT 5, (SELECT max(s.x)) FROM s {where}",
     "SELECT id, abs(x) FROM s {where}",
     "SELECT 1, 2, 3",
 ]
@@ -68,6 +69,7 @@ def test_an_item_is_computed_once(tables):
             "UPDATE t SET (a, b) = (SELECT take(), count(*) FROM s) WHERE id = 1 RETURNING *",
             "SELECT * FROM s ORDER BY id",
             "UPDATE t SET (a, b) = (SELECT nextval('numbers'), 0) WHERE id = 1 RETURNING *",
+            "UPDATE t SET (b, a) = (SELECT id AS k, nextval('numbers') FROM t WHERE id = 1 ORDER BY k) RETURNING b",
             "SELECT nextval('numbers')",
         ],
     )
@@ -78,5 +80,33 @@ def test_a_literal_gets_the_type_of_its_column(tables):
     assert outcome(tables[0], write) == [[b"1", b"3", None, b"2024-01-02"]]
 
 
-def test_a_random_row_is_refused(tables):
-    assert outcome(tables[0], "UPDATE t SET (a, b) = (SELECT id, x FROM s ORDER BY random() LIMIT 1)") == "0A000"
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT i, i FROM generate_series(1, 1000) i ORDER BY random() LIMIT 1",
+        "SELECT (random() * 1e9)::int AS k, 0 FROM generate_series(1, 1000) i ORDER BY k LIMIT 1",
+        "SELECT n, n FROM nextval('numbers') n",
+        "SELECT n, n FROM next() n",
+    ],
+)
+def test_a_volatile_query_runs_once(tables, query):
+    ours = tables[0]
+    ours.execute("CREATE FUNCTION next() RETURNS int LANGUAGE sql AS $$ SELECT nextval('numbers')::int $$")
+    rows = outcome(ours, f"UPDATE t SET (a, b) = ({query}) RETURNING a, b")
+    assert len(rows) == 3
+    assert all(row == rows[0] and row[1] in (row[0], b"0") for row in rows)
+
+
+def test_a_volatile_query_runs_once_over_iproto(pg_cluster):
+    instance = pg_cluster[0]
+    instance.sql("CREATE TABLE pairs (id INT PRIMARY KEY, a INT, b INT)")
+    instance.sql("INSERT INTO pairs (id) SELECT * FROM generate_series(1, 200)")
+    instance.sql("UPDATE pairs SET (a, b) = (SELECT id, id FROM pairs ORDER BY random() LIMIT 1)")
+    assert instance.sql("SELECT count(*) FROM pairs WHERE a = b") == [[200]]
+    instance.sql("DROP TABLE pairs")
+
+
+def test_a_random_row_for_each_changed_row_is_refused(tables):
+    query = "SELECT id, x FROM s WHERE parent = t.id ORDER BY random() LIMIT 1"
+    for write in "UPDATE t SET", "INSERT INTO t VALUES (1) ON CONFLICT (id) DO UPDATE SET":
+        assert outcome(tables[0], f"{write} (a, b) = ({query})") == "0A000"

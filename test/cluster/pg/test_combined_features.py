@@ -49,6 +49,8 @@ def test_a_column_of_using_in_a_view_has_the_common_type(pair):
     for join in ["a JOIN b", "a LEFT JOIN b", "b RIGHT JOIN a", "b JOIN a", "a x (k, d) FULL JOIN b"]:
         execute_in_both(pair, f"CREATE VIEW v AS SELECT k / 2 AS half, d FROM {join} USING (k, d)")
         assert_same(pair, ["SELECT * FROM v", "DROP VIEW v"])
+    execute_in_both(pair, "CREATE VIEW v AS SELECT k, count(*) FROM a LEFT JOIN b USING (k) GROUP BY a.k")
+    assert_same(pair, ["SELECT * FROM v"])
 
 
 def test_between_gives_a_parameter_the_type_of_its_first_bound(pair):
@@ -77,6 +79,8 @@ def test_a_variable_is_a_key_and_no_position(pair, ty, value):
     for query in [
         "SELECT count(*) FROM t GROUP BY x",
         "SELECT n FROM (SELECT x AS key, count(*) AS n FROM t GROUP BY (x)) s",
+        "SELECT sum(n) FROM (SELECT id, count(*) AS n FROM t GROUP BY ROLLUP (k, x), id) s",
+        "SELECT sum(n) FROM (SELECT 7, count(*) AS n FROM t GROUP BY GROUPING SETS ((id, x), (k))) s",
         "SELECT id FROM t ORDER BY x, id DESC LIMIT 1",
         "SELECT DISTINCT ON (x) id FROM t ORDER BY x, id DESC",
         "SELECT id FROM t ORDER BY -k, id DESC LIMIT 1",
@@ -118,6 +122,7 @@ def test_a_condition_protects_the_cast_of_a_parameter(pair, executor):
         "%(p)s::text = 'ann' OR id = %(p)s::int",
         "%(p)s::text <> 'ann' AND id > %(p)s::int",
         "CASE WHEN %(p)s::text ~ '^[0-9]+$' THEN id = %(p)s::int ELSE name = %(p)s END",
+        "id > 0 AND %(p)s::text IS NOT NULL AND length(%(p)s) = 1 AND id = %(p)s::int",
         "id = CASE WHEN %(p)s::text = 'ann' THEN NULL ELSE %(p)s::int END",
     ]:
         assert_same(pair, [(f"SELECT id FROM t WHERE {condition} ORDER BY id", {"p": it}) for it in ("1", "ann", "2")])

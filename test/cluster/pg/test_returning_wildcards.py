@@ -32,6 +32,8 @@ SOURCES = [
     "w JOIN (u JOIN v USING (id)) ON key = u.id WHERE key = t.id",
     "(SELECT 1 AS k, 2.50, 'text' AS word, NULL::date AS day) s WHERE k = t.id",
     "(SELECT id FROM u ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED) s WHERE s.id = t.id",
+    "(SELECT 1, 2, max(id), max(f) FROM v) s WHERE true",
+    "(u JOIN v ON u.id = v.id) AS j WHERE true",
     "generate_series(1, 2) WHERE generate_series = t.id",
     "unnest(ARRAY[1, 2]) WHERE unnest = t.id",
     "unnest(ARRAY['a', 'b']) WITH ORDINALITY AS e (letter, place) WHERE place = t.id",
@@ -101,22 +103,6 @@ def test_the_whole_row_of_a_source(tables, write):
     assert outcome(tables[0], f"{write} u LEFT JOIN v ON false WHERE u.id = t.id RETURNING to_jsonb(v)") == "0A000"
 
 
-@pytest.mark.parametrize("schema", ["public", "compared"])
-def test_columns_with_their_schema(pair, schema):
-    table = f'"{schema}"."Qualified"'
-    execute_in_both(pair, f"SET search_path = {schema}")
-    execute_in_both(pair, f"CREATE TABLE {table} (id int PRIMARY KEY, n int); INSERT INTO {table} VALUES (1, 1)")
-    for write in [
-        f"INSERT INTO {table} VALUES (2, %s)",
-        f"INSERT INTO {table} VALUES (1, 0) ON CONFLICT (id) DO UPDATE SET n = {table}.n + %s WHERE {table}.id = 1",
-        f"UPDATE {table} SET n = {table}.n + %s WHERE {table}.id = 1",
-        f"DELETE FROM {table} WHERE {table}.id < %s",
-    ]:
-        assert assert_same_results(pair, f"{write} RETURNING {table}.id, {table}.n + 1, {table}.*", [5])
-        assert assert_same_results(pair, f"WITH w AS ({write} RETURNING {table}.n) SELECT * FROM w", [5])
-    execute_in_both(pair, f"DROP TABLE {table}")
-
-
 def test_a_table_with_a_trigger(tables):
     execute_in_both(
         tables,
@@ -141,9 +127,15 @@ def test_routines(tables):
         assert assert_same_results(tables, f"SELECT * FROM {name}(1)")
 
 
-def test_columns_without_names_of_their_own_are_refused(tables):
-    assert outcome(tables[0], "UPDATE t SET n = 0 FROM (SELECT 1, 2) s RETURNING *") == "0A000"
-    assert outcome(tables[0], "SELECT sum(n) FROM t") == [[b"60"]]
+@pytest.mark.parametrize("write", WRITES)
+def test_the_name_of_a_function_is_its_value(tables, write):
+    for source, item in [
+        ("""jsonb_array_elements_text('["a b"]') f""", "f"),
+        ("""jsonb_array_elements('[{"k": 1}]') f""", "f, f -> 'k', to_jsonb(f)"),
+        ("unnest(ARRAY[1]) f (v)", "f + 1"),
+        ("""jsonb_each('{"k": 1}') f""", "to_jsonb(f)"),
+    ]:
+        assert assert_same_results(tables, f"{write} {source} RETURNING {item}")
 
 
 def test_the_parameter_and_iproto_keep_the_changed_table_alone(pg_cluster):

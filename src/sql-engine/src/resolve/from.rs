@@ -13,9 +13,10 @@ use sql_syntax::balance::balance;
 use sql_syntax::fold_case;
 use sql_syntax::parts::{alias, column, derived_table, lateral_table_if, quoted, select, without_joins};
 use sql_syntax::position::locate_at_name;
+use sql_syntax::types::data_type_of;
 use sqlparser::ast::{
-    BinaryOperator, Expr, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart, Query, SelectItem,
-    TableAlias, TableFactor, TableWithJoins,
+    BinaryOperator, CastKind, DataType, ExactNumberInfo, Expr, Join, JoinConstraint, JoinOperator, ObjectName,
+    ObjectNamePart, Query, SelectItem, TableAlias, TableFactor, TableWithJoins,
 };
 use std::sync::Arc;
 
@@ -343,14 +344,11 @@ fn common_columns(
             Some(before) => binary(before, BinaryOperator::And, equal),
             None => equal,
         });
-        // Only `coalesce` has the common type, but a plain column can use an index.
         let types = stored_type(left, &l).zip(stored_type(right, &r)).filter(|_| uses_binder);
-        let expr = match (supplier, types) {
-            (Side::Left, Some((own, other))) if is_converted(own, other) => call("coalesce", vec![l, r]),
-            (Side::Right, Some((other, own))) if is_converted(own, other) => call("coalesce", vec![r, l]),
-            (Side::Left, _) => l,
-            (Side::Right, _) => r,
-            (Side::Either, _) => call("coalesce", vec![l, r]),
+        let expr = match supplier {
+            Side::Left => with_common_type(l, types),
+            Side::Right => with_common_type(r, types.map(|(left, right)| (right, left))),
+            Side::Either => call("coalesce", vec![l, r]),
         };
         common.push(Column { name: name.clone(), expr });
     }
@@ -367,8 +365,8 @@ fn stored_type(scope: &Scope, expr: &Expr) -> Option<ColumnType> {
     })
 }
 
-/// Whether a number or a time of the type `own` is converted when it is merged with one of the type `other`.
-fn is_converted(own: ColumnType, other: ColumnType) -> bool {
+/// Converts a number or a time that is merged with a wider one. `types` are its own type and that of the other.
+fn with_common_type(column: Expr, types: Option<(ColumnType, ColumnType)>) -> Expr {
     use ColumnType as T;
     let rank = |ty| match ty {
         T::SmallInt | T::Date => Some(0),
@@ -379,7 +377,16 @@ fn is_converted(own: ColumnType, other: ColumnType) -> bool {
         T::Double => Some(5),
         _ => None,
     };
-    rank(own).zip(rank(other)).is_some_and(|(own, other)| own < other)
+    let data_type = match types.filter(|(own, other)| rank(*own).is_some() && rank(*own) < rank(*other)) {
+        Some((_, T::Decimal { .. } | T::Numeric { .. })) => Some(DataType::Numeric(ExactNumberInfo::None)),
+        wider => wider.and_then(|(_, other)| data_type_of(other).ok()),
+    };
+    match data_type {
+        Some(data_type) => {
+            Expr::Cast { kind: CastKind::Cast, expr: Box::new(column), data_type, array: false, format: None }
+        }
+        None => column,
+    }
 }
 
 /// Merges comma-separated tables into one join tree if a LATERAL inside a join may reference an earlier one. The

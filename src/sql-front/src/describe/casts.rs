@@ -313,14 +313,32 @@ impl RewritingVisitor for Uses<'_> {
 /// Whether an expression may not evaluate an operand. An AND counts only after a test of a parameter alone, as in
 /// `$1 <> '' AND day > $1::date`, so that `a = $1 AND b = $2::uuid` is still a statement on keys.
 fn may_skip_operand(expr: &Expr) -> bool {
-    let tests_parameter = |mut test: &Expr| loop {
-        test = match test {
-            Expr::Nested(inner) | Expr::Cast { expr: inner, .. } | Expr::BinaryOp { left: inner, .. } => inner,
-            other => break placeholder(other).is_some(),
-        };
-    };
     match expr {
         Expr::BinaryOp { left, op: BinaryOperator::And, .. } => tests_parameter(left),
         other => matches!(other, Expr::Case { .. } | Expr::BinaryOp { op: BinaryOperator::Or, .. }),
+    }
+}
+
+/// Whether a conjunct reads a parameter and no column.
+fn tests_parameter(condition: &Expr) -> bool {
+    #[derive(Default)]
+    struct Reads {
+        parameter: bool,
+        column: bool,
+    }
+    impl walk::ReadingVisitor for Reads {
+        fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+            self.parameter |= placeholder(expr).is_some();
+            self.column |= column_name(expr).is_some();
+            Ok(())
+        }
+    }
+    match condition {
+        Expr::Nested(inner) => tests_parameter(inner),
+        Expr::BinaryOp { left, op: BinaryOperator::And, right } => tests_parameter(left) || tests_parameter(right),
+        conjunct => {
+            let mut reads = Reads::default();
+            walk::read(conjunct, &mut reads).is_ok() && reads.parameter && !reads.column
+        }
     }
 }

@@ -70,6 +70,10 @@ impl ConflictUpdate {
             substitute(&mut expr, params);
             expr
         };
+        assignments
+            .iter()
+            .flat_map(|(_, value)| value)
+            .try_for_each(crate::parse::assigned_rows::check_copies_agree)?;
         let selection = selection.as_deref().map(bound);
         let values = assignments.iter().zip(&set).map(|((_, value), column)| match value {
             Some(value) => crate::dml::assigned_value(bound(value), table.columns[*column].ty, names.schema),

@@ -10,11 +10,13 @@ use postgres::types::{Field, Type};
 use sql_cluster::Schema;
 use sql_syntax::call::builtin_call;
 use sql_syntax::fold_case;
-use sql_syntax::parts::{column, quoted, select};
+use sql_syntax::parts::{alias, column, quoted, select};
 use sqlparser::ast::{
     Expr, JoinConstraint, JoinOperator, ObjectName, Query, SelectItem, SelectItemQualifiedWildcardKind as WildcardKind,
-    TableFactor, TableWithJoins, With,
+    TableAlias, TableAliasColumnDef, TableFactor, TableWithJoins, With,
 };
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 /// The items of FROM or USING, with values in place of parameters.
 pub(super) struct JoinedItems<'a> {
@@ -22,6 +24,8 @@ pub(super) struct JoinedItems<'a> {
     pub schema: &'a dyn Schema,
     pub with: Option<&'a With>,
     pub from: &'a [TableWithJoins],
+    /// The new names of the columns of each item that has one name twice.
+    pub renamed: RefCell<BTreeMap<String, Vec<String>>>,
 }
 
 #[derive(Clone)]
@@ -36,7 +40,7 @@ type Columns = Vec<JoinedColumn>;
 impl JoinedItems<'_> {
     /// Returns a list whose only wildcards are those of the changed table, which the statement calls `qualifier`.
     ///
-    /// Errors: name errors; `Unsupported` for a column that no name identifies.
+    /// Errors: name errors; `Unsupported` for an item without a name.
     pub fn expand(&self, items: &[SelectItem], qualifier: &str) -> Result<Vec<SelectItem>> {
         let mut expanded = Vec::with_capacity(items.len());
         for item in items {
@@ -62,14 +66,25 @@ impl JoinedItems<'_> {
     ///
     /// Errors: name errors; `Unsupported` if an outer join could make such a row NULL.
     pub fn with_whole_rows(&self, mut extra: Vec<ExtraColumn>) -> Result<Vec<ExtraColumn>> {
-        let bare: Vec<String> = extra.iter().filter(|it| it.relation.is_none()).map(|it| it.name.clone()).collect();
-        if bare.is_empty() || self.from.is_empty() || !self.schema.uses_binder() {
+        let mut rows: Vec<String> = extra.extract_if(.., |it| it.is_wildcard()).filter_map(|it| it.relation).collect();
+        if self.from.is_empty() || !self.schema.uses_binder() {
             return Ok(extra);
         }
-        let all = self.describe(SelectItem::Wildcard(Default::default()))?;
-        for relation in bare.into_iter().filter(|name| all.iter().all(|field| field.name != *name)) {
+        let mut bare: Vec<String> = extra.iter().filter(|it| it.relation.is_none()).map(|it| it.name.clone()).collect();
+        if !bare.is_empty() {
+            let all = self.describe(SelectItem::Wildcard(Default::default()))?;
+            bare.retain(|name| all.iter().all(|field| field.name != *name));
+        }
+        rows.extend_from_slice(&bare);
+        for relation in rows {
             // The statement's own query reports an unknown name.
             let Ok(columns) = self.of_name(&relation) else { continue };
+            // The name of a function with one column is that column.
+            let is_function = |factor: &TableFactor| name_of(factor).as_ref() == Some(&relation) && is_call(factor);
+            if columns.len() == 1 && bare.contains(&relation) && self.from.iter().any(|it| has_factor(it, &is_function))
+            {
+                continue;
+            }
             if self.from.iter().any(has_outer_join) {
                 let error =
                     Error::new(Code::Unsupported, "RETURNING of a whole row beside an outer join is not supported");
@@ -106,31 +121,87 @@ impl JoinedItems<'_> {
     }
 
     fn of_factor(&self, factor: &TableFactor) -> Result<Columns> {
-        use TableFactor as F;
-        match factor {
-            F::Table { alias: Some(alias), .. }
-            | F::Function { alias: Some(alias), .. }
-            | F::UNNEST { alias: Some(alias), .. }
-            | F::Derived { alias: Some(alias), .. }
-            | F::NestedJoin { alias: Some(alias), .. } => self.of_name(&fold_case(&alias.name).text),
-            F::Table { name, .. } | F::Function { name, .. } => self.of_name(&last(name)),
-            F::UNNEST { .. } => self.of_name("unnest"),
-            F::NestedJoin { table_with_joins, .. } => self.of_joins(table_with_joins),
-            _ => Err(unnamed_error("an item without an alias")),
+        match (name_of(factor), factor) {
+            (Some(name), _) => self.of_name(&name),
+            (None, TableFactor::NestedJoin { table_with_joins, .. }) => self.of_joins(table_with_joins),
+            (None, _) => {
+                let message = "a wildcard in RETURNING does not support an item of FROM or USING without an alias";
+                Err(Error::new(Code::Unsupported, message).with_hint("give it one"))
+            }
         }
     }
 
     fn of_name(&self, relation: &str) -> Result<Columns> {
-        let mut columns = Columns::new();
-        for field in self.describe(wildcard_of(relation))? {
-            if columns.iter().any(|known| known.name == field.name) {
-                return Err(unnamed_error(&format!("two columns \"{}\" in \"{relation}\"", field.name)));
-            }
+        let (fields, mut names, mut columns) = (self.describe(wildcard_of(relation))?, Vec::new(), Columns::new());
+        for (at, field) in fields.into_iter().enumerate() {
+            let own = if names.contains(&field.name) { format!("pico${at}") } else { field.name.clone() };
             let is_integer = matches!(field.ty, Type::INT2 | Type::INT4 | Type::INT8);
-            columns.push(JoinedColumn { value: column(relation, &field.name), name: field.name, is_integer });
+            columns.push(JoinedColumn { value: column(relation, &own), name: field.name, is_integer });
+            names.push(own);
+        }
+        if columns.iter().zip(&names).any(|(column, own)| column.name != *own) {
+            self.renamed.borrow_mut().insert(relation.to_owned(), names);
         }
         Ok(columns)
     }
+
+    /// Returns the items, with names of their own for the columns of one item that a wildcard has found twice.
+    pub fn into_items(self) -> Vec<TableWithJoins> {
+        let (mut items, renamed) = (self.from.to_vec(), self.renamed.into_inner());
+        if !renamed.is_empty() {
+            items.iter_mut().for_each(|item| rename_columns(item, &renamed));
+        }
+        items
+    }
+}
+
+fn rename_columns(item: &mut TableWithJoins, renamed: &BTreeMap<String, Vec<String>>) {
+    use TableFactor as F;
+    for factor in std::iter::once(&mut item.relation).chain(item.joins.iter_mut().map(|join| &mut join.relation)) {
+        let found = name_of(factor).and_then(|name| renamed.get_key_value(&name));
+        match (factor, found) {
+            (F::NestedJoin { table_with_joins, alias: None }, _) => rename_columns(table_with_joins, renamed),
+            (
+                F::Table { alias: known_as, .. }
+                | F::Function { alias: known_as, .. }
+                | F::UNNEST { alias: known_as, .. }
+                | F::Derived { alias: known_as, .. }
+                | F::NestedJoin { alias: known_as, .. },
+                Some((name, columns)),
+            ) => {
+                let columns = columns.iter().map(|it| TableAliasColumnDef { name: quoted(it), data_type: None });
+                *known_as = Some(TableAlias { columns: columns.collect(), ..alias(name) });
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The name by which a statement knows an item.
+fn name_of(factor: &TableFactor) -> Option<String> {
+    use TableFactor as F;
+    match factor {
+        F::Table { alias: Some(alias), .. }
+        | F::Function { alias: Some(alias), .. }
+        | F::UNNEST { alias: Some(alias), .. }
+        | F::Derived { alias: Some(alias), .. }
+        | F::NestedJoin { alias: Some(alias), .. } => Some(fold_case(&alias.name).text),
+        F::Table { name, .. } | F::Function { name, .. } => Some(last(name)),
+        F::UNNEST { .. } => Some("unnest".to_owned()),
+        _ => None,
+    }
+}
+
+fn is_call(factor: &TableFactor) -> bool {
+    use TableFactor as F;
+    matches!(factor, F::Table { args: Some(_), .. } | F::Function { .. } | F::UNNEST { .. })
+}
+
+fn has_factor(item: &TableWithJoins, test: &dyn Fn(&TableFactor) -> bool) -> bool {
+    std::iter::once(&item.relation).chain(item.joins.iter().map(|join| &join.relation)).any(|factor| match factor {
+        TableFactor::NestedJoin { table_with_joins, .. } => has_factor(table_with_joins, test),
+        other => test(other),
+    })
 }
 
 fn has_outer_join(item: &TableWithJoins) -> bool {
@@ -169,9 +240,4 @@ fn merged(
         }
     }
     [columns, left, right].concat()
-}
-
-fn unnamed_error(what: &str) -> Error {
-    let message = format!("a wildcard in RETURNING does not support {what} of FROM or USING");
-    Error::new(Code::Unsupported, message).with_hint("give each item and each of its columns a name of its own")
 }

@@ -39,6 +39,7 @@ mod returning;
 mod row_by_row;
 mod select;
 mod values;
+mod volatile_rows;
 mod whole_rows;
 mod wide_numbers;
 

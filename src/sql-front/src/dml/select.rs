@@ -199,16 +199,24 @@ impl DmlExecution<'_> {
             expr
         };
         let selection = parts.selection.map(bound);
-        let values = parts.assignments.iter().zip(&set).map(|((_, value), column)| match value {
-            None => default_expression(&table, *column),
-            Some(value) => assigned_value(bound(value), table.columns[*column].ty, schema),
-        });
-        let values: Vec<Expr> = values.collect();
-        let qualifier = parts.alias.unwrap_or(parts.table);
         let (mut with, mut others) = (parts.with.cloned(), parts.others.to_vec());
         substitute(&mut with, self.params);
         substitute(&mut others, self.params);
-        let joined = JoinedItems { engine: self.engine, schema, with: with.as_ref(), from: &others };
+        let mut given: Vec<Option<Expr>> = parts.assignments.iter().map(|(_, it)| it.as_ref().map(bound)).collect();
+        given.iter_mut().flatten().try_for_each(|value| self.share_volatile_row(value, &mut with, schema))?;
+        let values = given.into_iter().zip(&set).map(|(value, column)| match value {
+            None => default_expression(&table, *column),
+            Some(value) => assigned_value(value, table.columns[*column].ty, schema),
+        });
+        let values: Vec<Expr> = values.collect();
+        let qualifier = parts.alias.unwrap_or(parts.table);
+        let joined = JoinedItems {
+            engine: self.engine,
+            schema,
+            with: with.as_ref(),
+            from: &others,
+            renamed: Default::default(),
+        };
         let returning =
             |items| Returning::new(&joined.expand(items, &qualifier.text)?, &table, &qualifier.text, self.params);
         let mut returning = parts.returning.map(returning).transpose()?;
@@ -229,10 +237,10 @@ impl DmlExecution<'_> {
         let extra = returning.iter().filter(|_| !parts.others.is_empty()).flat_map(|returning| &returning.extra);
         let items = table.primary_key.iter().chain(&read).map(column).chain(values).chain(extra.map(|it| it.to_expr()));
         let mut from = vec![target_table_from_item(&table, parts.alias.map(|alias| alias.text.as_str()))];
-        if parts.with.is_some() {
+        if with.is_some() {
             views::qualify(&mut from[0].relation, &table.name);
         }
-        from.extend(others);
+        from.extend(joined.into_items());
         let mut query = query_of(items.collect(), from, selection.clone());
         query.with = with;
         let set = matches!(statement, Statement::Update(_)).then_some(set);

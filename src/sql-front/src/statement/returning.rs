@@ -14,6 +14,7 @@ use sqlparser::ast::{
 use std::collections::BTreeSet;
 
 const XMAX: &str = "xmax";
+const WILDCARD: &str = "*";
 /// The relation of the columns that are written without a table.
 const UNQUALIFIED: &str = "__unqualified";
 
@@ -34,6 +35,11 @@ impl ExtraColumn {
         // A bare name finds the column that is also written with its table.
         let has_table = |name: &str| finder.found.iter().any(|it| it.relation.is_some() && it.name == name);
         finder.found.iter().filter(|it| it.relation.is_some() || !has_table(&it.name)).cloned().collect()
+    }
+
+    /// Whether it stands for the whole row of its relation.
+    pub fn is_wildcard(&self) -> bool {
+        self.name == WILDCARD
     }
 
     pub fn is_xmax(&self) -> bool {
@@ -87,7 +93,7 @@ impl ReadingVisitor for Finder<'_> {
                         && let Some(name) = name.0.last().and_then(|part| part.as_ident()).map(|it| fold_case(it).text)
                         && name != self.qualifier
                     {
-                        self.found.insert(ExtraColumn { relation: None, name });
+                        self.found.insert(ExtraColumn { relation: Some(name), name: WILDCARD.to_owned() });
                     }
                 }
                 return Ok(());

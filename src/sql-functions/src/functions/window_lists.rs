@@ -59,7 +59,7 @@ impl AggregateUDFImpl for WindowedListAggregate {
     }
 
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
-        Ok(Box::new(MemoryTrackingAccumulator { list: self.inner.accumulator(args)?, rows: 0 }))
+        self.inner.accumulator(args).map(with_tracked_results)
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
@@ -67,7 +67,7 @@ impl AggregateUDFImpl for WindowedListAggregate {
             true => Box::new(SlidingStringAgg::new(args)?),
             false => self.inner.create_sliding_accumulator(args)?,
         };
-        Ok(Box::new(MemoryTrackingAccumulator { list, rows: 0 }))
+        Ok(with_tracked_results(list))
     }
 }
 
@@ -124,6 +124,11 @@ impl Accumulator for SlidingStringAgg {
     fn merge_batch(&mut self, states: &[ArrayRef]) -> DfResult<()> {
         self.list.merge_batch(states)
     }
+}
+
+/// Reserves the memory of each result until the query ends.
+pub fn with_tracked_results(list: Box<dyn Accumulator>) -> Box<dyn Accumulator> {
+    Box::new(MemoryTrackingAccumulator { list, rows: 0 })
 }
 
 #[derive(Debug)]

@@ -66,6 +66,11 @@ impl FunctionMemory {
         self.account.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The parsers of values have checkpoints, and nothing else catches their unwinding in a fragment or a task.
+    fn run<T>(&self, step: impl FnOnce() -> DfResult<T>) -> DfResult<T> {
+        self.budget.run(step).map_err(super::budget_error)?
+    }
+
     /// Tracks a result for as long as it is in use. Errors: `LimitExceeded`.
     fn track(&self, result: &ArrayRef) -> DfResult<()> {
         if size_of(result).total() <= SHORT_BYTES {
@@ -215,6 +220,14 @@ impl JoinSetTracer for AccountPropagator {
     }
 }
 
+/// Runs a step of an aggregate, which a checkpoint may end.
+pub fn within_budget<T>(step: impl FnOnce() -> DfResult<T>) -> DfResult<T> {
+    match current_function_memory() {
+        Some(made) => made.run(step),
+        None => step(),
+    }
+}
+
 /// Calls a function and tracks its long results. A long value that is the same for all rows becomes a column whose rows
 /// share it, and is counted once. If all arguments are such columns or constants, `call` gets one row, so the size
 /// limit applies to one row.
@@ -224,8 +237,7 @@ pub fn call_with_memory_accounting(
 ) -> DfResult<ColumnarValue> {
     super::check_budget()?;
     let Some(made) = current_function_memory() else { return call(args) };
-    // The parsers of values have checkpoints, and nothing else catches their unwinding in a fragment or a task.
-    let call = |args| made.budget.run(|| call(args)).map_err(super::budget_error)?;
+    let call = |args| made.run(|| call(args));
     let rows = args.number_rows;
     if is_same_for_all(&args) {
         let one = |arg: ColumnarValue| match arg {

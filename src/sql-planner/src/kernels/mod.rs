@@ -3,12 +3,14 @@
 //! The first argument of a scalar one is a NULL with the form of its result.
 
 mod decimals;
+mod frames;
 mod mean;
 mod numeric_sum;
 mod object_names;
 mod printing;
 mod trees;
 
+pub use frames::FrameKernel;
 pub use mean::NAME as NUMERIC_MEAN;
 pub use numeric_sum::NAME as NUMERIC_SUM;
 pub use object_names::NameConversion;
@@ -53,7 +55,10 @@ static FUNCTIONS: LazyLock<[Arc<ScalarUDF>; 6]> = LazyLock::new(|| {
 
 /// The functions that each instance must register.
 pub fn functions() -> (Vec<Arc<ScalarUDF>>, Vec<Arc<AggregateUDF>>) {
-    (FUNCTIONS.to_vec(), mean::function().into_iter().chain([numeric_sum::function()]).collect())
+    (
+        FUNCTIONS.to_vec(),
+        mean::function().into_iter().chain([numeric_sum::function()]).chain(frames::functions()).collect(),
+    )
 }
 
 impl Kernel {

@@ -134,6 +134,9 @@ impl Planner<'_> {
         };
         match part {
             Some(part) => Ok(self.add_part(parts, part)),
+            None if parts.is_window && self.catalog.schema.supports_format_24() => {
+                self.over_frame(written, value, ty, parts)
+            }
             None => self.over_collected_rows(written, ty, parts),
         }
     }
@@ -177,36 +180,48 @@ impl Planner<'_> {
     }
 
     fn over_collected_rows(&mut self, written: &AggregateCall, ty: &Type, parts: &mut Parts) -> DfResult<Expr> {
-        let AggregateCall { entry, arguments, is_distinct, order, .. } = written;
-        if entry.body.is_none() {
-            return Err(unsupported(format_args!("this call of {}", entry.id)));
-        }
-        let (direct, mut values) = match (entry.kind, &arguments[..]) {
-            (Kind::OrderedSetAggregate, _) => (arguments.clone(), Vec::new()),
-            (_, [integer]) if *ty == Type::NUMERIC && !integer.ty.is_same(ty) => {
-                (Vec::new(), vec![call(&format!("::numeric({:#})", integer.ty), [integer.clone()], Type::NUMERIC)?])
-            }
-            _ => (Vec::new(), arguments.clone()),
-        };
-        let order = if order.is_empty() && !is_distinct { parts.order.clone() } else { order.clone() };
-        values.extend(order.iter().map(|key| key.value.clone()));
-        let record = Type::Record(values.iter().map(|it| Field { name: String::new(), ty: it.ty.clone() }).collect());
-        let row =
-            self.lower(&filtered(Expr::new(Operation::Record, values, record.clone()), written), &parts.input.clone())?;
-        let array = record.array();
-        let mut rows = self.add_part(parts, Part::new("array_agg", vec![row.expr], array.clone()));
-        if *is_distinct {
-            rows = call("distinct_rows(anyarray)", [rows], array.clone())?;
-        }
-        if !order.is_empty() {
-            let flags =
-                order.iter().flat_map(|key| [key.is_descending, key.are_nulls_first]).map(Value::Boolean).collect();
-            rows = call(
-                "sorted_rows(anyarray,bool[])",
-                [rows, Expr::constant(Value::Array(flags), Base::BOOL_ARRAY.into())],
-                array,
-            )?;
-        }
-        Ok(Expr::new(Operation::Call(entry), [vec![rows], direct].concat(), ty.clone()))
+        let (record, order) = record_of_row(written, ty, parts)?;
+        let row = self.lower(&record, &parts.input.clone())?;
+        let rows = self.add_part(parts, Part::new("array_agg", vec![row.expr], record.ty.array()));
+        over_records(written, rows, &order, ty)
     }
+}
+
+/// Returns the record that a row contributes to a call, and the keys by which the records are sorted.
+pub(super) fn record_of_row(written: &AggregateCall, ty: &Type, parts: &Parts) -> DfResult<(Expr, Vec<SortKey>)> {
+    let AggregateCall { entry, arguments, is_distinct, order, .. } = written;
+    if entry.body.is_none() {
+        return Err(unsupported(format_args!("this call of {}", entry.id)));
+    }
+    let mut values = match (entry.kind, &arguments[..]) {
+        (Kind::OrderedSetAggregate, _) => Vec::new(),
+        (_, [number]) if *ty == Type::NUMERIC => vec![as_numeric(number)?],
+        _ => arguments.clone(),
+    };
+    let order = if order.is_empty() && !is_distinct { parts.order.clone() } else { order.clone() };
+    values.extend(order.iter().map(|key| key.value.clone()));
+    let record = Type::Record(values.iter().map(|it| Field { name: String::new(), ty: it.ty.clone() }).collect());
+    Ok((filtered(Expr::new(Operation::Record, values, record), written), order))
+}
+
+pub(super) fn as_numeric(number: &Expr) -> DfResult<Expr> {
+    match number.ty.is_same(&Type::NUMERIC) {
+        true => Ok(number.clone()),
+        false => call(&format!("::numeric({:#})", number.ty), [number.clone()], Type::NUMERIC),
+    }
+}
+
+/// Returns the value of a call, given an array with the records of its rows.
+pub(super) fn over_records(written: &AggregateCall, mut rows: Expr, order: &[SortKey], ty: &Type) -> DfResult<Expr> {
+    let array = rows.ty.clone();
+    if written.is_distinct {
+        rows = call("distinct_rows(anyarray)", [rows], array.clone())?;
+    }
+    if !order.is_empty() {
+        let flags = order.iter().flat_map(|key| [key.is_descending, key.are_nulls_first]).map(Value::Boolean).collect();
+        let flags = Expr::constant(Value::Array(flags), Base::BOOL_ARRAY.into());
+        rows = call("sorted_rows(anyarray,bool[])", [rows, flags], array)?;
+    }
+    let direct = if written.entry.kind == Kind::OrderedSetAggregate { &written.arguments[..] } else { &[] };
+    Ok(Expr::new(Operation::Call(written.entry), [&[rows], direct].concat(), ty.clone()))
 }

@@ -4,6 +4,7 @@
 //! depends on the order: a limit, an aggregate such as `array_agg`, or the result.
 
 mod aggregates;
+mod frames;
 mod groups;
 mod limits;
 mod series;

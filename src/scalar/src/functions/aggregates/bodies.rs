@@ -17,10 +17,10 @@ pub fn body_of(name: &str) -> Option<Body> {
         "bit_and" => body!(|rows| reduce(&rows, "&")?),
         "bit_or" => body!(|rows| reduce(&rows, "|")?),
         "bit_xor" => body!(|rows| reduce(&rows, "#")?),
-        "var_pop" => body!(|rows| variance(rows, 0)?),
-        "var_samp" | "variance" => body!(|rows| variance(rows, 1)?),
-        "stddev_pop" => body!(|rows| variance(rows, 0)?.map(|it| it.sqrt_at_own_scale()).transpose()?),
-        "stddev_samp" | "stddev" => body!(|rows| variance(rows, 1)?.map(|it| it.sqrt_at_own_scale()).transpose()?),
+        "var_pop" => body!(|rows| Moments::of(rows)?.variance(0)?),
+        "var_samp" | "variance" => body!(|rows| Moments::of(rows)?.variance(1)?),
+        "stddev_pop" => body!(|rows| Moments::of(rows)?.deviation(0)?),
+        "stddev_samp" | "stddev" => body!(|rows| Moments::of(rows)?.deviation(1)?),
         "array_agg" => body!(|rows| array_agg(rows)?),
         "string_agg" => body!(|rows| string_agg(rows)?),
         "json_agg" => body!(|rows| json_agg(rows)?),
@@ -87,19 +87,37 @@ pub fn mean(sum: &Value, count: i64) -> Result<Value> {
     Ok(from_value::<Numeric>(sum)?.divide(&count.into())?.into_value())
 }
 
-/// The variance of exact numbers. A sample has one degree of freedom less than a population.
-fn variance(rows: Rows<'_>, lost_degrees: i64) -> Result<Option<Numeric>> {
-    let (mut count, mut sum, mut squares) = (0, Numeric::from(0), Numeric::from(0));
-    for item in rows.values() {
-        let number: Numeric = from_value(item.value)?;
-        (count, sum, squares) = (count + 1, sum.add(&number)?, squares.add(&number.multiply(&number)?)?);
+/// All that the variance of exact numbers depends on.
+pub struct Moments {
+    pub count: i64,
+    pub sum: Numeric,
+    pub squares: Numeric,
+}
+
+impl Moments {
+    fn of(rows: Rows<'_>) -> Result<Self> {
+        let (mut count, mut sum, mut squares) = (0, Numeric::from(0), Numeric::from(0));
+        for item in rows.values() {
+            let number: Numeric = from_value(item.value)?;
+            (count, sum, squares) = (count + 1, sum.add(&number)?, squares.add(&number.multiply(&number)?)?);
+        }
+        Ok(Self { count, sum, squares })
     }
-    if count <= lost_degrees {
-        return Ok(None);
+
+    /// A sample has one degree of freedom less than a population.
+    pub fn variance(&self, lost_degrees: i64) -> Result<Option<Numeric>> {
+        let Self { count, sum, squares } = self;
+        if *count <= lost_degrees {
+            return Ok(None);
+        }
+        let spread = squares.multiply(&(*count).into())?.subtract(&sum.multiply(sum)?)?;
+        let pairs = Numeric::from(*count).multiply(&(count - lost_degrees).into())?;
+        Ok(Some(if spread.is_zero() { 0.into() } else { spread.divide(&pairs)? }))
     }
-    let spread = squares.multiply(&count.into())?.subtract(&sum.multiply(&sum)?)?;
-    let pairs = Numeric::from(count).multiply(&(count - lost_degrees).into())?;
-    Ok(Some(if spread.is_zero() { 0.into() } else { spread.divide(&pairs)? }))
+
+    pub fn deviation(&self, lost_degrees: i64) -> Result<Option<Numeric>> {
+        self.variance(lost_degrees)?.map(|it| it.sqrt_at_own_scale()).transpose()
+    }
 }
 
 fn array_agg(rows: Rows<'_>) -> Result<Value> {

@@ -9,6 +9,7 @@ pub(super) use rows::Rows;
 
 use crate::call::body;
 use crate::table::{Kind, Table};
+use bodies::Moments;
 
 const EXACT_NUMBERS: &str = "int2 int4 int8 numeric";
 const MOMENTS: &str = "avg stddev stddev_pop stddev_samp variance var_pop var_samp";
@@ -75,6 +76,14 @@ const WINDOW_FUNCTIONS: [&str; 15] = [
 pub(super) fn register(table: &mut Table) {
     rows::register(table);
     table.syntax("mean(numeric, int8) -> numeric", body!(|sum, count| bodies::mean(sum, count)?));
+    table.syntax(
+        "variance_of_sums(int8, numeric, numeric, int8) -> numeric",
+        body!(|count, sum, squares, lost_degrees| Moments { count, sum, squares }.variance(lost_degrees)?),
+    );
+    table.syntax(
+        "deviation_of_sums(int8, numeric, numeric, int8) -> numeric",
+        body!(|count, sum, squares, lost_degrees| Moments { count, sum, squares }.deviation(lost_degrees)?),
+    );
     let mut declare = |kind, signature: &str| {
         let entry = table.declare(kind, signature);
         entry.body = bodies::body_of(&entry.signature.name);

@@ -126,7 +126,7 @@ impl Tree {
     }
 }
 
-/// What an aggregate keeps of the rows of its frame.
+/// The state of an aggregate: the rows of its frame, or partial results for them.
 trait FrameRows: std::fmt::Debug + Send + Sync + 'static {
     fn add(&mut self, tree: &Tree, records: Vec<Value>) -> DfResult<()>;
     fn remove_first(&mut self, tree: &Tree, count: usize) -> DfResult<()>;

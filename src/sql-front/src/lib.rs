@@ -13,8 +13,8 @@
 //! | `statistics` | counts executions by user and redacted text |
 //! | `exec` | executes a statement of any kind on a worker thread, and retries it |
 //! | `describe` | infers the types of parameters and results for PostgreSQL clients |
-//! | `routine` | compiles procedures, and runs their scripts |
 //! | `prepared` | compiles short statements for the light executor, caches and runs them |
+//! | `routine` | compiles procedures and triggers, and runs their scripts |
 //! | `open_cursors` | the schema changes that an open cursor forbids |
 //! | `rights` | the privileges that a statement needs |
 //! | `ddl`, `dml` | compute schema changes; compute and write row changes |

@@ -62,9 +62,20 @@ impl Router {
         changes: Vec<RowChange>,
         deadline: Deadline,
     ) -> Result<u64> {
+        check_fires_no_trigger(table, &changes)?;
+        self.write_after_triggers(statement, table, changes, deadline)
+    }
+
+    /// Like `write_changes`, for a caller that has fired the triggers of this version of the table.
+    pub fn write_after_triggers(
+        &'static self,
+        statement: &StatementScope,
+        table: &Table,
+        changes: Vec<RowChange>,
+        deadline: Deadline,
+    ) -> Result<u64> {
         statement.check_writable()?;
         let route = self.route_of(table)?;
-        check_fires_no_trigger(table, &changes)?;
         let is_whole = |change: &RowChange| {
             matches!(change, RowChange::Insert { .. } | RowChange::InsertOrSkip { .. } | RowChange::Replace { .. })
         };

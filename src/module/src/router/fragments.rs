@@ -17,6 +17,7 @@ use light::protocol::{Request, read_response};
 use light::{Abort, FragmentTarget, Outcome, Transport};
 use model::{BucketId, Code, Durability, Error, Result, Sequence, Table, TableId, Validity};
 use postgres::session::ClientSession;
+use postgres::values::Style;
 use sharding::BucketRange;
 use sql::front::prepared::Host;
 use std::cell::{Cell, RefCell};
@@ -156,7 +157,11 @@ impl Transport for StatementHost<'_> {
 
 impl Host for StatementHost<'_> {
     fn write(&self, table: &Table, changes: Vec<RowChange>) -> Result<u64> {
-        self.router.write_changes(self.statement, table, changes, self.options.write_deadline)
+        self.router.write_after_triggers(self.statement, table, changes, self.options.write_deadline)
+    }
+
+    fn style(&self) -> Style {
+        self.client.map(|client| client.variables().current().style()).unwrap_or_default()
     }
 
     fn next_sequence_values(&self, sequence: &Sequence, count: usize) -> Result<Vec<i64>> {

@@ -184,6 +184,16 @@ impl DmlExecution<'_> {
 
     /// Builds the query that finds the rows that an UPDATE or a DELETE changes.
     pub(crate) fn target_rows_query(&self, statement: &Statement, schema: &dyn Schema) -> Result<TargetRowsQuery> {
+        self.target_rows_query_with(statement, &BTreeSet::new(), schema)
+    }
+
+    /// Like `target_rows_query`, with the old values of further columns.
+    pub(crate) fn target_rows_query_with(
+        &self,
+        statement: &Statement,
+        further: &BTreeSet<usize>,
+        schema: &dyn Schema,
+    ) -> Result<TargetRowsQuery> {
         let names = NameResolver { schema, text: self.text };
         let parts = DmlClauses::of(statement)?;
         let table = names.table(parts.table)?;
@@ -228,11 +238,8 @@ impl DmlExecution<'_> {
             true => (0..table.columns.len()).filter(|at| !table.primary_key.contains(at)).collect(),
             false => columns_read(&table, &qualifier.text, values.iter().chain(selection.as_ref())),
         };
-        if let Some(returning) = &returning {
-            let known = |at: &usize| read.contains(at) || table.primary_key.contains(at);
-            let more: Vec<usize> = returning.columns_read().into_iter().filter(|at| !known(at)).collect();
-            read.extend(more);
-        }
+        let returned = returning.iter().flat_map(Returning::columns_read);
+        add_columns_read(&table, &mut read, returned.chain(further.iter().copied()));
         let column = |at: &usize| crate::dml::literal_rows::column(&qualifier.text, &table.columns[*at].name);
         let extra = returning.iter().filter(|_| !parts.others.is_empty()).flat_map(|returning| &returning.extra);
         let items = table.primary_key.iter().chain(&read).map(column).chain(values).chain(extra.map(|it| it.to_expr()));
@@ -272,6 +279,15 @@ impl TargetRowsQuery {
         let mut types = target_types(&self.table, self.columns.width(&self.table) - set.len(), set);
         types.extend(self.extra_columns().iter().map(|_| None));
         types
+    }
+}
+
+/// Adds columns to those whose old values a change expects. The primary key is known anyway.
+pub(crate) fn add_columns_read(table: &Table, read: &mut Vec<usize>, more: impl IntoIterator<Item = usize>) {
+    for column in more {
+        if !read.contains(&column) && !table.primary_key.contains(&column) {
+            read.push(column);
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use super::cache::write_key;
 use super::index_values::IndexedExpressions;
 use super::insert::{self, Cell, Conflicts, Source, Update, ValuesQuery};
 use super::parameterize::parameterize;
+use super::triggers::{RowTriggers, StatementTriggers, interpreter_needed};
 use super::{Action, Change, Compiled, NormalizedText, Prepared, Returning};
 use crate::dml::{self, ConflictUpdate, DmlExecution, SourceCasts, query_of, target_types};
 use crate::expand::{nextval, overloads, views};
@@ -123,8 +124,9 @@ fn takes_queried_default(insert: &Insert, table: &Table, columns: &[usize]) -> b
 
 impl Compiler<'_> {
     fn action(&self, statement: &Statement) -> Result<Action> {
+        let triggers = StatementTriggers::of(statement, &**self.schema)?;
         match statement {
-            _ if fires_triggers(statement, &**self.schema) => Err(unsupported("it fires triggers")),
+            Statement::Compound(_) if fires_triggers(statement, &**self.schema) => Err(interpreter_needed()),
             _ if has_joined_wildcard(statement, &**self.schema) => Err(extra_columns_error()),
             _ if dml::RowByRow::of(statement, self.dml, &**self.schema).is_some() => {
                 Err(unsupported("a VOLATILE function must see the rows that it writes"))
@@ -136,8 +138,10 @@ impl Compiler<'_> {
                 Ok(Action::Query { plan: Arc::new(plan), columns: columns.into_iter().collect() })
             }
             Statement::Insert(insert) if is_task_insert(insert, &**self.schema) => Err(unsupported("it submits tasks")),
-            Statement::Insert(insert) => self.insert(insert).map(|insert| Action::Insert(Box::new(insert))),
-            Statement::Update(_) | Statement::Delete(_) => self.change(statement).map(Box::new).map(Action::Change),
+            Statement::Insert(insert) => self.insert(insert, triggers).map(|insert| Action::Insert(Box::new(insert))),
+            Statement::Update(_) | Statement::Delete(_) => {
+                self.change(statement, triggers).map(Box::new).map(Action::Change)
+            }
             other => Err(unsupported(format!("it is {}", other.kind()))),
         }
     }
@@ -165,15 +169,17 @@ impl Compiler<'_> {
         self.dml.engine.lower_projection(self.schema, &query, &self.parameters)
     }
 
-    fn change(&self, statement: &Statement) -> Result<Change> {
-        let target = self.dml.target_rows_query(statement, &**self.schema)?;
+    fn change(&self, statement: &Statement, triggers: StatementTriggers) -> Result<Change> {
+        let target = self.dml.target_rows_query_with(statement, &triggers.on_change.read(), &**self.schema)?;
         check_target(&target.table)?;
         if target.moves || !target.defaults.is_empty() {
             return Err(unsupported("it assigns the primary key or a computed default"));
         }
         let returning = target.returning.as_ref().map(|returning| self.returning(returning)).transpose()?;
         // An error in RETURNING must leave the rows unchanged, so the router computes it before they are written.
-        let is_one_step = !target.is_joined && returning.as_ref().is_none_or(|returning| returning.computed.is_none());
+        let is_one_step = !target.is_joined
+            && !triggers.exist
+            && returning.as_ref().is_none_or(|returning| returning.computed.is_none());
         let needs_recheck = target.needs_recheck(self.dml.engine)?;
         let (targets, changes) =
             (target.target_types(), is_one_step.then(|| (target.table.id, target.columns.clone())));
@@ -185,6 +191,7 @@ impl Compiler<'_> {
             columns: target.columns,
             is_joined: target.is_joined,
             needs_recheck,
+            triggers,
             returning,
         })
     }
@@ -201,7 +208,7 @@ impl Compiler<'_> {
         Ok(Returning { columns: returning.result_columns(&columns), positions, computed: Some(computed) })
     }
 
-    fn insert(&self, insert: &Insert) -> Result<insert::Insert> {
+    fn insert(&self, insert: &Insert, triggers: StatementTriggers) -> Result<insert::Insert> {
         let resolved = self.dml.resolve_insert(insert, &**self.schema)?;
         let (table, columns) = (resolved.table, resolved.columns);
         check_target(&table)?;
@@ -225,17 +232,20 @@ impl Compiler<'_> {
             insert.returning.as_deref().map(|items| dml::Returning::new(items, &table, qualifier, self.dml.params));
         let resolved = returning.transpose()?;
         let returning = resolved.as_ref().map(|returning| self.returning(returning)).transpose()?;
-        let conflicts = self.conflicts(insert, &table, qualifier, resolved.as_ref())?;
-        Ok(insert::Insert {
+        let conflicts = self.conflicts(insert, &table, qualifier, resolved.as_ref(), &triggers.on_change)?;
+        let insert = insert::Insert {
             table,
             columns,
             source,
             conflicts,
+            triggers,
             overrides: insert.overriding,
             returning,
             zone: self.dml.zone,
             has_dialect: self.schema.dialect().is_some(),
-        })
+        };
+        // The interpreter would take further values, and so leave gaps between the rows' numbers.
+        if insert.triggers.may_decline() && insert.may_use_sequence() { Err(interpreter_needed()) } else { Ok(insert) }
     }
 
     fn values(&self, rows: &[Vec<Option<Expr>>], targets: &[Option<ColumnType>]) -> Result<Source> {
@@ -275,6 +285,7 @@ impl Compiler<'_> {
         table: &Arc<Table>,
         qualifier: &str,
         returning: Option<&dml::Returning>,
+        triggers: &RowTriggers,
     ) -> Result<Conflicts> {
         let names = NameResolver { schema: &**self.schema, text: self.dml.text };
         let arbiters = dml::arbiters(insert, table, &names)?;
@@ -287,12 +298,14 @@ impl Compiler<'_> {
                 }
                 let (values, _) = self.projection(update.projection_query(table, qualifier, &**self.schema)?)?;
                 let lookup = KeyLookup::new(table, &arbiter.columns)?;
+                let mut read = update.read;
+                dml::add_columns_read(table, &mut read, triggers.read());
                 Conflicts::Update(Box::new(Update {
                     arbiter: arbiter.clone(),
                     lookup,
                     casts: SourceCasts::of_query(&values.types, &target_types(table, 0, &update.set), &**self.schema),
                     set: update.set,
-                    read: update.read,
+                    read,
                     values,
                 }))
             }

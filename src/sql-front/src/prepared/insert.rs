@@ -2,12 +2,15 @@
 //! defaults, look up conflicting rows, compute RETURNING, and write.
 
 use super::run::write_changes;
+use super::text::transaction_time_us;
+use super::triggers::{RowTriggers, StatementTriggers};
 use super::{Host, Returning};
 use crate::dml::{self, Arbiter, ChangedRow, DefaultInputs, SourceCasts};
 use crate::statement::OnConflict;
 use light::value::heap_bytes;
 use light::{Abort, Budget, KeyLookup, Outcome, Plan, Projection};
 use model::{Code, Generated, Sequence, Table, Value};
+use sql_cluster::RowChange;
 use sql_cluster::result::StatementResult;
 use std::sync::Arc;
 
@@ -18,6 +21,7 @@ pub(super) struct Insert {
     pub columns: Vec<usize>,
     pub source: Source,
     pub conflicts: Conflicts,
+    pub triggers: StatementTriggers,
     /// Whether the statement has OVERRIDING SYSTEM VALUE.
     pub overrides: bool,
     pub returning: Option<Returning>,
@@ -99,6 +103,18 @@ impl Insert {
         source.map(|query| &query.plan).into_iter().chain(lookups.iter().map(|lookup| &lookup.plan)).collect()
     }
 
+    /// Whether it may take values from a sequence.
+    pub fn may_use_sequence(&self) -> bool {
+        let has_sequence = |at: &usize| dml::sequence_of(&self.table, *at).is_some();
+        let rows = if let Source::Values { rows, .. } = &self.source { &rows[..] } else { &[] };
+        let mut cells = rows.iter().flat_map(|row| row.iter().zip(&self.columns));
+        (0..self.table.columns.len()).filter(has_sequence).any(|at| !self.columns.contains(&at) || rows.is_empty())
+            || cells.any(|(cell, at)| {
+                matches!(cell, Cell::NextValue(_)) || matches!(cell, Cell::Default) && has_sequence(at)
+            })
+            || rows.iter().any(|row| self.columns.iter().skip(row.len()).any(has_sequence))
+    }
+
     /// The expressions of ON CONFLICT DO UPDATE.
     pub fn update_values(&self) -> Option<&Projection> {
         if let Conflicts::Update(update) = &self.conflicts { Some(&update.values) } else { None }
@@ -122,7 +138,7 @@ impl Insert {
             }
             Conflicts::Update(update) => {
                 let (changes, rows): (_, Vec<_>) =
-                    update.changes(&self.table, rows, arguments, host)?.into_iter().unzip();
+                    update.changes(&self.table, rows, &self.triggers.on_change, arguments, host)?.into_iter().unzip();
                 return self.finish(changes, Some(rows), arguments, host);
             }
         };
@@ -132,7 +148,7 @@ impl Insert {
     /// Computes RETURNING and writes. `rows` are the rows afterwards, unless the changes contain them.
     fn finish(
         &self,
-        changes: Vec<sql_cluster::RowChange>,
+        changes: Vec<RowChange>,
         rows: Option<Vec<Vec<Value>>>,
         arguments: &[Value],
         host: &dyn Host,
@@ -146,7 +162,7 @@ impl Insert {
             ),
         });
         let returned = returned.transpose()?;
-        let count = write_changes(&self.table, changes, host).map_err(|abort| match abort {
+        let count = write_changes(&self.table, changes, &self.triggers, host).map_err(|abort| match abort {
             // Another statement may have inserted the key since the lookup. DataFusion's path looks again.
             Abort::Failed(failure)
                 if self.looks_up_secondary_keys()
@@ -208,7 +224,7 @@ impl Insert {
         arguments: &[Value],
         host: &dyn Host,
     ) -> Outcome<Vec<Vec<Value>>> {
-        let now_us = if let Some(Value::TimestampTz(now_us)) = arguments.last() { *now_us } else { 0 };
+        let now_us = transaction_time_us(arguments);
         dml::apply_time_zone(&self.table, &self.columns, &mut given, self.zone).map_err(Abort::evaluation)?;
         let abort = |error: model::Error| match &self.source {
             Source::Values { computed: None, .. }
@@ -239,6 +255,7 @@ impl Insert {
             generated.push((position, values));
         }
         let mut rows = dml::merged_rows(&self.table, &self.columns, given, generated);
+        self.triggers.on_insert.fire_for_rows(&self.table, &mut rows, arguments, host)?;
         for (at, row) in rows.iter_mut().enumerate() {
             if at > 0 {
                 host.before_row_expressions()?;
@@ -254,6 +271,7 @@ impl Update {
         &self,
         table: &Table,
         rows: Vec<Vec<Value>>,
+        triggers: &RowTriggers,
         arguments: &[Value],
         host: &dyn Host,
     ) -> Outcome<Vec<ChangedRow>> {
@@ -274,9 +292,17 @@ impl Update {
                     repeated.check_may_write(at)?;
                     changed.push(
                         dml::conditional_update(table, &old, &self.set, &self.read, new)
-                            .map_err(Abort::from_assignment_error)?,
+                            .map_err(|error| triggers.abort_for(error))?,
                     );
                 }
+            }
+        }
+        triggers.fire_for_changes(table, changed.iter_mut().map(|(change, _)| change), arguments, host)?;
+        for (change, row) in changed.iter_mut().filter(|_| !triggers.is_empty()) {
+            if let RowChange::Update { set, .. } = change {
+                set.iter().for_each(|(column, value)| row[*column] = value.clone());
+                host.before_row_expressions()?;
+                dml::check_complete_row(table, row).map_err(Abort::evaluation)?;
             }
         }
         Ok(changed)

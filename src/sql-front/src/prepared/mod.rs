@@ -5,7 +5,7 @@
 //! 2. On a miss, a worker thread parses the text. `parameterize` finds the arguments whose values the plan does not
 //!    depend on, and `compile` plans the statement with only their types.
 //! 3. `cache` keeps the plan under the text, those types, and the values of all other arguments.
-//! 4. `run` and `insert` execute it on the calling fiber.
+//! 4. `run` and `insert` execute it on the calling fiber, with its `triggers`.
 
 mod cache;
 mod compile;
@@ -14,6 +14,7 @@ mod insert;
 mod parameterize;
 mod run;
 mod text;
+mod triggers;
 
 pub use crate::dml::Attempts;
 use cache::Backoff;
@@ -33,6 +34,7 @@ use sql_syntax::parts::quoted_text;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use triggers::StatementTriggers;
 
 /// The number of users whose authorization a statement remembers.
 const AUTHORIZED_MAX: usize = 8;
@@ -78,6 +80,7 @@ struct Change {
     /// Whether a join with other tables may return the same row more than once.
     is_joined: bool,
     needs_recheck: bool,
+    triggers: StatementTriggers,
     returning: Option<Returning>,
 }
 
@@ -153,13 +156,14 @@ impl Prepared {
 
     /// An estimate of the memory of the plans and the expressions.
     fn size_bytes(&self) -> usize {
-        let (returning, update) = match &self.action {
-            Action::Query { .. } => (None, None),
-            Action::Change(change) => (change.returning.as_ref(), None),
-            Action::Insert(insert) => (insert.returning.as_ref(), insert.update_values()),
+        let (returning, update, trigger_bytes) = match &self.action {
+            Action::Query { .. } => (None, None, 0),
+            Action::Change(change) => (change.returning.as_ref(), None, change.triggers.size_bytes()),
+            Action::Insert(insert) => (insert.returning.as_ref(), insert.update_values(), insert.triggers.size_bytes()),
         };
         let projections = returning.and_then(|returning| returning.computed.as_ref()).into_iter().chain(update);
-        projections.map(Projection::size_bytes).chain(self.plans().into_iter().map(|plan| plan.size_bytes)).sum()
+        let plans = self.plans().into_iter().map(|plan| plan.size_bytes);
+        trigger_bytes + projections.map(Projection::size_bytes).chain(plans).sum::<usize>()
     }
 
     /// The table that the statement changes.

@@ -1,5 +1,6 @@
 //! Executes a prepared query, UPDATE or DELETE, on a fiber.
 
+use super::triggers::StatementTriggers;
 use super::{Action, Change, Prepared, Returning};
 use crate::dml::{Attempts, RowFrame, keep_first_of_each};
 use async_trait::async_trait;
@@ -10,15 +11,19 @@ use light::{Abort, Budget, FragmentTarget, Outcome, Plan, Transport};
 use model::msgpack::write_array_len;
 use model::value::parse_uuid;
 use model::{BucketId, Code, Error, LockMode, LockWait, Result, Sequence, Table, Value};
+use postgres::values::Style;
 use sql_cluster::result::{ResultColumns, ResultType, RowSet, StatementResult};
-use sql_cluster::{BucketRange, LockRequest, RowChange};
+use sql_cluster::{BucketRange, LockRequest, RowChange, check_fires_no_trigger};
 use std::sync::Arc;
 use std::time::Instant;
 
 /// The cluster, as a prepared statement uses it. Its methods wait on the calling fiber.
 pub trait Host: Transport {
-    /// Applies changes to a table, as `DataWriter::write` does.
+    /// Applies changes to a table, as `DataWriter::write` does. The table's triggers have fired.
     fn write(&self, table: &Table, changes: Vec<RowChange>) -> Result<u64>;
+
+    /// The session's settings for the text of values.
+    fn style(&self) -> Style;
 
     fn next_sequence_values(&self, sequence: &Sequence, count: usize) -> Result<Vec<i64>>;
 
@@ -140,7 +145,15 @@ fn append_row<'v>(set: &mut RowSet, values: impl Iterator<Item = &'v Value>) {
 }
 
 /// Applies changes that were computed from rows read earlier.
-pub(super) fn write_changes(table: &Table, changes: Vec<RowChange>, host: &dyn Host) -> Outcome<u64> {
+pub(super) fn write_changes(
+    table: &Table,
+    changes: Vec<RowChange>,
+    fired: &StatementTriggers,
+    host: &dyn Host,
+) -> Outcome<u64> {
+    if !fired.exist {
+        check_fires_no_trigger(table, &changes)?;
+    }
     match changes.is_empty() {
         true => Ok(0),
         false => host.write(table, changes).map_err(|error| match error.code {
@@ -173,16 +186,20 @@ impl Change {
             attempts.keep_first_pass_rows(&self.table, &mut rows);
         }
         rows.iter_mut().try_for_each(|row| self.casts.apply(row))?;
-        let changes =
-            rows.into_iter().map(|row| self.columns.change(&self.table, row).map_err(Abort::from_assignment_error));
-        let changes = changes.collect::<Outcome<Vec<_>>>()?;
+        let triggers = &self.triggers.on_change;
+        let changes = rows.into_iter().map(|row| self.columns.change(&self.table, row));
+        let mut changes = changes.collect::<Result<Vec<_>>>().map_err(|error| triggers.abort_for(error))?;
+        triggers.fire_for_changes(&self.table, changes.iter_mut(), arguments, host)?;
         let returned = self.returning.as_ref().map(|returning| {
             let rows = changes.iter().map(|change| self.columns.changed_row(&self.table, change));
             returning.evaluate(&self.table, rows.collect::<model::Result<Vec<_>>>()?.into_iter(), arguments)
         });
         let returned = returned.transpose()?;
-        let count =
-            if handled == Changes::Applied { changes.len() as u64 } else { write_changes(&self.table, changes, host)? };
+        let count = if handled == Changes::Applied {
+            changes.len() as u64
+        } else {
+            write_changes(&self.table, changes, &self.triggers, host)?
+        };
         Ok(returned.map_or(StatementResult::Count(count), StatementResult::Rows))
     }
 }

@@ -141,6 +141,11 @@ impl<'t> NormalizedText<'t> {
     }
 }
 
+/// The value of `now()` among the arguments of an execution.
+pub(super) fn transaction_time_us(arguments: &[Value]) -> i64 {
+    if let Some(Value::TimestampTz(now_us)) = arguments.last() { *now_us } else { 0 }
+}
+
 fn token_at(text: &str, at: usize) -> Token {
     let bytes = text.as_bytes();
     let end_of =

@@ -3,7 +3,8 @@
 //! A procedure that writes is one transaction. If its statements address rows by primary key, it is compiled to a
 //! [`Script`], which the master of its rows runs locally; if they also submit tasks, it runs like `BEGIN; ...; COMMIT`
 //! (`tasks`). Any other routine is interpreted on the instance that received the call (`exec::routine`), from a
-//! `compiled` body, its expressions (`formula`, `typed_tree`) and their `values`.
+//! `compiled` body, its expressions (`formula`, `typed_tree`) and their `values`. A `pure_trigger` needs no
+//! interpreter.
 
 mod binder_catalog;
 mod binder_routines;
@@ -14,8 +15,10 @@ pub(super) mod formula;
 pub mod lua;
 mod modifiers;
 pub(super) mod operands;
+pub(super) mod pure_trigger;
 mod script;
 mod tasks;
+pub(super) mod triggers;
 pub(super) mod typed;
 pub(super) mod typed_tree;
 pub(super) mod values;

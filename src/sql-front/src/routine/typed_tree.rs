@@ -9,11 +9,12 @@ use crate::expand::calls::functions_named;
 use crate::expand::inlining::may_skip_argument;
 use binder::{Binder, TableDescription};
 use model::routine::{Returns, Routine};
-use model::{ColumnType, Extension, PrivilegeTarget, RequiredRights, Rights, Value};
+use model::{ColumnType, Extension, PrivilegeTarget, RequiredRights, Result, Rights, Value};
 use postgres::values::Style;
 use scalar::table::Volatility;
 use scalar::{Base, Expr, Operation, Type, builtins};
 use sql_cluster::Schema;
+use sql_cluster::rules::Rules;
 use sql_syntax::extension_calls::function_name_in_public_schema;
 use sql_syntax::functions::is_callable_by_users;
 use sql_syntax::patterns::POSIX_MARK;
@@ -43,6 +44,27 @@ impl Generator {
             _ => None,
         }
     }
+
+    pub fn generate(self, random: &dyn Fn() -> Result<[u8; 16]>) -> Result<Value> {
+        const FRACTIONS: u128 = 1 << f64::MANTISSA_DIGITS;
+        Ok(match self {
+            Self::Random => Value::Double((u128::from_be_bytes(random()?) % FRACTIONS) as f64 / FRACTIONS as f64),
+            Self::Uuid => Value::Uuid(uuid_of(random()?)),
+            Self::Clock => Value::TimestampTz(postgres::session::now_us()),
+        })
+    }
+}
+
+/// Sets the version (4, random) and the variant of a UUID, as RFC 9562 defines them.
+pub(crate) fn uuid_of(mut random: [u8; 16]) -> [u8; 16] {
+    random[6] = (random[6] & 0x0f) | 0x40;
+    random[8] = (random[8] & 0x3f) | 0x80;
+    random
+}
+
+/// Whether both a routine and its caller, for which it has these rules, come from the PostgreSQL port.
+pub(crate) fn has_postgres_meaning(rules: Rules, routine: &Routine) -> bool {
+    [rules.recorded, routine.rules].iter().all(|it| it.is_some_and(|it| it.is_postgres))
 }
 
 #[derive(Debug)]
@@ -68,7 +90,7 @@ pub(crate) struct TypedTree {
 }
 
 impl TypedTree {
-    /// `is_postgres` tells whether both the routine and its caller come from the PostgreSQL port.
+    /// See `has_postgres_meaning` for `is_postgres`.
     pub fn bind(
         written: &ast::Expr,
         parameters: Vec<Type>,
@@ -122,7 +144,7 @@ impl TypedTree {
 struct BuiltinNames<'a>(&'a dyn Schema);
 
 impl RewritingVisitor for BuiltinNames<'_> {
-    fn enter_expr(&mut self, expr: &mut ast::Expr) -> model::Result<()> {
+    fn enter_expr(&mut self, expr: &mut ast::Expr) -> Result<()> {
         if let ast::Expr::Function(call) = expr
             && let Some((name, true)) = function_name_in_public_schema(&call.name)
             && !is_callable_by_users(&name)

@@ -81,6 +81,10 @@ impl Host for MemoryHost<'_> {
         self.shared.write(table, changes)
     }
 
+    fn style(&self) -> postgres::values::Style {
+        Default::default()
+    }
+
     fn next_sequence_values(&self, sequence: &Sequence, count: usize) -> Result<Vec<i64>> {
         lock(&self.shared.catalog).next_sequence_values(sequence, count)
     }

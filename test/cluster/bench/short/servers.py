@@ -81,6 +81,14 @@ class Servers:
         result = self.ours.call("picodata.sql", (text, list(values), {"timeout": TIMEOUT_S}))[0]
         return result["rows"] if "rows" in result else result["row_count"]
 
+    def define(self, text):
+        """A routine has the rules of the protocol that creates it, so this uses the one that is measured."""
+        if "pg" not in self.cluster[0].config:
+            self.sql(text)
+            return
+        with pg.connect(self.cluster[0], sslmode="disable") as session:
+            session.execute(text)
+
     def create(self, table):
         texts = [f"CREATE TABLE {table.name} {table.definition}"]
         for first in range(0, table.rows, BATCH_ROWS):
@@ -90,6 +98,9 @@ class Servers:
         for text in texts:
             self.sql(text)
             postgres.run(self.theirs, text)
+        for text in table.routines:
+            self.define(text)
+            self.theirs.execute(text)
         self.theirs.execute(f"VACUUM ANALYZE {table.name}")
 
     def check(self, statement):

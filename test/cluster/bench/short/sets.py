@@ -122,4 +122,8 @@ def latency(workload):
     return Set(title, ("p99 us beside it", "p99 us at rest"), rows)
 
 
-SETS = dict(enumerate((prepared, pipelined, literals, sysbench, growth, unseen, latency), start=1))
+def routines(workload):
+    return against_postgresql("PL/pgSQL, against prepared statements", workload.routines())
+
+
+SETS = dict(enumerate((prepared, pipelined, literals, sysbench, growth, unseen, latency, routines), start=1))

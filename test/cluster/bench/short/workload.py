@@ -17,13 +17,15 @@ PRIME = 7919
 
 @dataclasses.dataclass(frozen=True)
 class Table:
-    """`select` computes row number `n`, which counts from 0. Each of `indexes` is a column."""
+    """`select` computes row number `n`, which counts from 0. Each of `indexes` is a column. `routines` are
+    created after the rows."""
 
     name: str
     definition: str
     rows: int
     select: str
     indexes: tuple[str, ...] = ()
+    routines: tuple[str, ...] = ()
 
 
 @dataclasses.dataclass(frozen=True)
@@ -38,7 +40,7 @@ class Statement:
     counts_in_mean: bool = True
 
     def reads(self, table):
-        return re.search(rf"\b(FROM|JOIN|UPDATE) {table.name}\b", self.text) is not None
+        return re.search(rf"\b(FROM|JOIN|UPDATE) {table.name}\b|SELECT {table.name}_\w+\(", self.text) is not None
 
     def example(self):
         """Returns the text and values of one request, the same at each call."""
@@ -66,6 +68,7 @@ class Workload:
             sbtest_table(self.sbtest_rows),
             *event_tables("few", self.few_rows),
             *event_tables("many", self.many_rows),
+            *routine_tables(self.customers),
         ]
 
     def application(self):
@@ -105,6 +108,22 @@ class Workload:
         return [
             Statement(f"new text: {name}", text, (SMALL_CUSTOMERS,))
             for name, text in shop_queries("small_", " AS a_{unique}")
+        ]
+
+    def routines(self):
+        """Calls of PL/pgSQL functions, and a write with a trigger."""
+        any_row, changed = (self.customers,), "SELECT id, n FROM {} WHERE n > 0"
+        return [
+            Statement("10,000 additions", "SELECT coded_add(10000)"),
+            Statement("1,000 calls", "SELECT coded_call(1000)"),
+            Statement("100 SELECTs by an index", "SELECT coded_search(100)"),
+            Statement("a SELECT and an UPDATE", "SELECT coded_bump($1)", any_row, changed.format("coded")),
+            Statement(
+                "UPDATE by key with a trigger that sets a column",
+                "UPDATE stamped SET n = n + 1 WHERE id = $1",
+                any_row,
+                changed.format("stamped") + " AND changed_at IS NOT NULL",
+            ),
         ]
 
     def large(self):
@@ -205,3 +224,31 @@ def event_queries(size, rows):
         page = f"SELECT id, num, note FROM {table} WHERE {column} > $1 ORDER BY {column} LIMIT {PAGE}"
         yield Statement(f"page of {PAGE} by {order}", page, (rows - PAGE,))
         yield Statement(f"max of {order}", f"SELECT max({column}) FROM {table}")
+
+
+def routine_tables(rows):
+    """The names of the functions that statements call begin with that of their table."""
+
+    def function(head, declarations, steps):
+        return f"CREATE FUNCTION {head} LANGUAGE plpgsql AS $$ DECLARE {declarations} BEGIN {steps}; END $$"
+
+    def loop(name, step):
+        steps = f"FOR i IN 1..count LOOP {step}; END LOOP; RETURN total"
+        return function(f"coded_{name}(count INT) RETURNS BIGINT", "total BIGINT := 0;", steps)
+
+    bump = "SELECT id INTO one FROM coded WHERE code = wanted; UPDATE coded SET n = n + 1 WHERE id = one; RETURN one"
+    functions = (
+        loop("add", "total := total + i"),
+        function("plus_one(n INT) RETURNS INT", "", "RETURN n + 1"),
+        loop("call", "total := plus_one(i)"),
+        loop("search", "SELECT id INTO total FROM coded WHERE code = i"),
+        function("coded_bump(wanted INT) RETURNS INT", "one INT;", bump),
+    )
+    trigger = (
+        function("stamp() RETURNS trigger", "", "NEW.changed_at := now(); RETURN NEW"),
+        "CREATE TRIGGER stamp BEFORE UPDATE ON stamped FOR EACH ROW EXECUTE FUNCTION stamp()",
+    )
+    return [
+        Table("coded", "(id INT PRIMARY KEY, code INT, n INT)", rows, "n, n, 0", ("code",), functions),
+        Table("stamped", "(id INT PRIMARY KEY, n INT, changed_at TIMESTAMPTZ)", rows, "n, 0", routines=trigger),
+    ]

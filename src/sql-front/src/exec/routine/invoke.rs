@@ -5,17 +5,17 @@
 
 use super::interpreter::{ExpressionCache, Interpreter, holds};
 use super::scope::RoutineEntry;
+use crate::body::Action;
 use crate::body::datum::{Datum, Record, Scalar, row_type_of};
-use crate::body::{Action, Body};
 use crate::exec::Execution;
 use crate::exec::search_path::key_of_body;
-use crate::expand::calls::keep_functions;
 use crate::expand::variables::{Binder, Computation, Environment, Expected, Input};
 use crate::expand::{nextval, views};
 use crate::params::substitute;
 use crate::parse::body::{anonymous_routine, parse_trigger_condition};
 use crate::routine::compiled::CompiledBody;
 use crate::routine::formula::{Formula, Inputs};
+use crate::routine::triggers::parse_condition;
 use crate::routine::typed::with_variable_casts;
 use crate::routine::{self, Procedure};
 use crate::statement::Statement;
@@ -70,7 +70,7 @@ impl Execution<'_> {
             let condition = self.compiled_for_table(&key, call.table, &|known| known.body == *text, &|| {
                 let routine =
                     Arc::new(Routine { rules: call.trigger.rules, ..anonymous_routine(text, Language::Plpgsql) });
-                let body = stored_condition(&routine, call.trigger, &*schema)?;
+                let body = parse_condition(&routine, call.trigger, &*schema)?;
                 let compiled = CompiledBody::for_table(body, call.table, &*schema)?;
                 Ok(Procedure::interpreted(routine, compiled))
             })?;
@@ -168,15 +168,6 @@ impl Execution<'_> {
             _ => Err(not_boolean_error()),
         }
     }
-}
-
-/// Parses the WHEN of an existing trigger, which is the text of `routine`. It does not call overloads created since.
-fn stored_condition(routine: &Routine, trigger: &Trigger, schema: &dyn Schema) -> Result<Body> {
-    let mut body = parse_trigger_condition(routine)?;
-    if let Some(Action::Return(Some(condition))) = body.block.steps.first_mut().map(|step| &mut step.action) {
-        keep_functions(&mut condition.tree, &|name| trigger.condition_functions.iter().any(|it| it == name), schema)?;
-    }
-    Ok(body)
 }
 
 fn not_boolean_error() -> Error {

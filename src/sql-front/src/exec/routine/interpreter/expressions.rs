@@ -11,7 +11,7 @@ use crate::exec::routine::scope::is_catchable;
 use crate::expand::variables::{Computation, Environment, Expected, Input, TransitionTables};
 use crate::routine::compiled::Bound;
 use crate::routine::formula::{Formula, Inputs, Program};
-use crate::routine::typed_tree::TypedTree;
+use crate::routine::typed_tree::{TypedTree, has_postgres_meaning, uuid_of};
 use crate::routine::values::{convert_record, first_row, record_of, record_text};
 use crate::statement::Statement;
 use light::value::heap_bytes;
@@ -43,16 +43,8 @@ impl EvalContext for Operands<'_> {
     }
 
     fn new_uuid(&self) -> Result<[u8; 16]> {
-        new_uuid(self.cluster)
+        self.cluster.random().map(uuid_of)
     }
-}
-
-pub(super) fn new_uuid(cluster: &dyn Cluster) -> Result<[u8; 16]> {
-    let mut uuid = cluster.random()?;
-    // Set the version (4, random) and variant bits of the UUID, as RFC 9562 defines them.
-    uuid[6] = (uuid[6] & 0x0f) | 0x40;
-    uuid[8] = (uuid[8] & 0x3f) | 0x80;
-    Ok(uuid)
 }
 
 /// Whether a condition holds. As in PL/pgSQL, a non-boolean value is formatted and parsed as a boolean.
@@ -131,8 +123,7 @@ impl Interpreter<'_> {
     }
 
     pub(super) fn tree_of(&self, formula: &Formula, inputs: &[Input], style: &Style) -> Option<Arc<TypedTree>> {
-        let is_postgres =
-            [self.rules.recorded, self.routine.rules].iter().all(|it| it.is_some_and(|it| it.is_postgres));
+        let is_postgres = has_postgres_meaning(self.rules, self.routine);
         self.uses_binder().then(|| self.with_environment(|it| formula.tree(inputs, *style, is_postgres, it)))?
     }
 

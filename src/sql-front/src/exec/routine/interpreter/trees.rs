@@ -5,7 +5,6 @@
 //! variables stay the same, and the results of all earlier calls are kept.
 
 use super::Interpreter;
-use super::expressions::new_uuid;
 use crate::body::datum::{Datum, Scalar};
 use crate::expand::variables::Input;
 use crate::routine::operands::{as_scalar, input_value, stored_type};
@@ -175,7 +174,8 @@ impl Interpreter<'_> {
                     self.call_routine(tree.routines.get(number).ok_or_else(malformed_tree)?, arguments).await?
                 }
                 Operation::Call(entry) => {
-                    self.generate(Generator::named(&entry.signature.name).ok_or_else(malformed_tree)?)?
+                    let generator = Generator::named(&entry.signature.name).ok_or_else(malformed_tree)?;
+                    generator.generate(&|| self.scope.cluster().random())?
                 }
                 _ => return Err(malformed_tree()),
             };
@@ -184,17 +184,5 @@ impl Interpreter<'_> {
             }
             results.push((node, result));
         }
-    }
-
-    fn generate(&self, generator: Generator) -> Result<Value> {
-        const FRACTIONS: u128 = 1 << f64::MANTISSA_DIGITS;
-        let cluster = self.scope.cluster();
-        Ok(match generator {
-            Generator::Random => {
-                Value::Double((u128::from_be_bytes(cluster.random()?) % FRACTIONS) as f64 / FRACTIONS as f64)
-            }
-            Generator::Uuid => Value::Uuid(new_uuid(cluster)?),
-            Generator::Clock => Value::TimestampTz(postgres::session::now_us()),
-        })
     }
 }

@@ -3,15 +3,14 @@
 
 use super::Interpreter;
 use super::assignments::record_of_datum;
-use crate::body::datum::{Datum, Record, RowType, Scalar};
-use crate::body::names::TRIGGER_VARIABLES;
+use crate::body::datum::{Datum, RowType};
 use crate::exec::row_arrays::RowArrays;
-use crate::routine::values::{as_column, convert_record, settle};
+use crate::routine::triggers::{row_variable, trigger_variables};
+use crate::routine::values::{as_column, convert_record};
 use crate::trigger_call::TriggerCall;
 use model::msgpack::write_array_len;
 use model::trigger::{TriggerLevel, TriggerTiming};
 use model::{Code, ColumnType, Error, Result, Value, sqlstate};
-use postgres::oids;
 use sqlparser::ast::Query;
 
 impl<'a> Interpreter<'a> {
@@ -25,9 +24,7 @@ impl<'a> Interpreter<'a> {
         let ty = self.table_row_type()?;
         let first = self.compiled.body.new_row.ok_or_else(|| Error::internal("a trigger's function has no NEW"))?;
         for (variable, row) in [(first, call.new), (first + 1, call.old)] {
-            let values: Option<Vec<Value>> =
-                row.map(|row| row.iter().zip(ty.iter()).map(|(it, field)| settle(it.clone(), &field.ty)).collect());
-            self.store(variable, Datum::Record(Record { ty: Some(ty.clone()), values }))?;
+            self.store(variable, row_variable(row.map(<[Value]>::to_vec), ty))?;
         }
         Ok(first + 2)
     }
@@ -54,24 +51,7 @@ impl<'a> Interpreter<'a> {
     }
 
     fn set_trigger_variables(&mut self, call: &TriggerCall<'_>) -> Result<()> {
-        let (first, trigger) = (self.set_trigger_rows(call)?, call.trigger);
-        let (schema, table) = self.schema().split_name(&call.table.name);
-        let arguments = match &trigger.arguments[..] {
-            [] => Value::Null,
-            given => Value::Array(given.iter().cloned().map(Value::Text).collect()),
-        };
-        let values: [Scalar; TRIGGER_VARIABLES.len()] = [
-            Scalar::text(trigger.name.as_str()),
-            Scalar::text(trigger.timing.name()),
-            Scalar::text(trigger.level.name()),
-            Scalar::text(call.event.name()),
-            Scalar::text(table),
-            Scalar::text(table),
-            Scalar::text(schema),
-            Scalar::new(Value::Integer(oids::of_table(call.table).into()), ColumnType::BigInt),
-            Scalar::new(Value::Integer(trigger.arguments.len() as i64), ColumnType::Integer),
-            Scalar::new(arguments, ColumnType::Text.array()),
-        ];
+        let (first, values) = (self.set_trigger_rows(call)?, trigger_variables(call, &*self.schema()));
         values.into_iter().enumerate().try_for_each(|(at, value)| self.store(first + at, Datum::Scalar(value)))
     }
 

@@ -31,6 +31,7 @@ pub mod writes;
 
 pub use domains::Domain;
 pub use errors::{AMBIGUOUS_PARAMETER, WINDOWING_ERROR};
+pub use expressions::written_type;
 pub use inlining::RoutineBody;
 pub use overloads::{ResultShape, RoutineDescription, RoutineParameter};
 pub use queries::ViewDescription;
@@ -141,6 +142,8 @@ pub struct Binder<'a> {
     references: Vec<Reference>,
     /// The columns of USING that are casts of another column, with that one and the cast.
     merged_casts: BTreeMap<ColumnId, (ColumnId, Expr)>,
+    /// The names and the types of all columns of USING, and whether the two sides of each have different types.
+    merged_types: Vec<(Field, bool)>,
     depth: usize,
     nodes: usize,
 }
@@ -167,6 +170,7 @@ impl<'a> Binder<'a> {
             outer_levels: Vec::new(),
             references: Vec::new(),
             merged_casts: BTreeMap::new(),
+            merged_types: Vec::new(),
             depth: 0,
             nodes: 0,
         }

@@ -4,9 +4,9 @@
 use crate::call::{IntoValue, from_value};
 use crate::errors::{check_allocation, unsupported};
 use crate::functions::datetime;
-use crate::{Base, Field, Numeric, Type, array, single_byte};
+use crate::{Base, Field, Modifier, Numeric, Type, array, single_byte};
 use model::msgpack::Reader;
-use model::{Result, Value};
+use model::{Code, Error, Result, Value, sqlstate};
 use postgres::encoding::Encoding;
 use postgres::types::Format;
 use postgres::values::{Style, read_value, write_value};
@@ -31,7 +31,8 @@ pub fn uses_session(ty: &Type) -> bool {
 
 /// Reads a value, and does not apply the type's modifier.
 ///
-/// Errors: `WrongType`, `ValueOutOfRange`, `LimitExceeded`; `Unsupported` for a record.
+/// Errors: `WrongType`, `ValueOutOfRange`, `LimitExceeded`; `Unsupported` for a record with unknown fields or with
+/// modifiers.
 pub fn read(text: &str, ty: &Type, style: &Style) -> Result<Value> {
     match ty {
         Type::Base(Base::NUMERIC, _) => Ok(text.parse::<Numeric>()?.into_value()),
@@ -45,9 +46,49 @@ pub fn read(text: &str, ty: &Type, style: &Style) -> Result<Value> {
         Type::Base(Base::JSONPATH, _) => crate::jsonpath::normalize(text).map(Value::Text),
         Type::Enum(definition) => definition.position(text).map(|_| text.into_value()),
         Type::Array(element) => model::array::parse(text, &|item| read(item, element, style)).map(Value::Array),
+        Type::Record(fields) if fields.iter().all(|field| field.ty.modifier() == Modifier::None) => {
+            let field = |(value, field): (Value, &Field)| match value {
+                Value::Text(text) => read(&text, &field.ty, style),
+                null => Ok(null),
+            };
+            split_row(text, fields.len())?
+                .into_iter()
+                .zip(&**fields)
+                .map(field)
+                .collect::<Result<_>>()
+                .map(Value::Array)
+        }
         Type::Record(_) | Type::Base(Base::RECORD, _) => Err(unsupported("a record that is written as a string")),
         Type::Base(base, _) => read_value(text.as_bytes(), *base, Format::Text, &style.with_encoding(Encoding::UTF8)),
     }
+}
+
+/// Splits the text of a row into its `count` fields, which are strings or NULL.
+///
+/// Errors: `WrongType`.
+pub fn split_row(row: &str, count: usize) -> Result<Vec<Value>> {
+    let malformed = || {
+        let message = format!("malformed record literal: a row of {count} fields is needed");
+        Error::precise(Code::WrongType, sqlstate::INVALID_TEXT_REPRESENTATION, message)
+            .with_hint("pass the name of a table, a record or ROW(...)")
+    };
+    let mut chars = row.trim().strip_prefix('(').ok_or_else(malformed)?.chars().peekable();
+    let (mut fields, mut field, mut is_quoted) = (Vec::new(), None::<String>, false);
+    while fields.len() < count {
+        match chars.next().ok_or_else(malformed)? {
+            '\\' => field.get_or_insert_default().push(chars.next().ok_or_else(malformed)?),
+            '"' if is_quoted && chars.next_if_eq(&'"').is_some() => field.get_or_insert_default().push('"'),
+            '"' => (is_quoted, field) = (!is_quoted, field.or(Some(String::new()))),
+            end @ (',' | ')') if !is_quoted => {
+                fields.push(field.take().map_or(Value::Null, Value::Text));
+                if (end == ')') != (fields.len() == count) {
+                    return Err(malformed());
+                }
+            }
+            other => field.get_or_insert_default().push(other),
+        }
+    }
+    if chars.next().is_some() { Err(malformed()) } else { Ok(fields) }
 }
 
 /// Prints a value that is not NULL.

@@ -8,8 +8,13 @@ use postgres::types::{Field, Type};
 use sql_cluster::Schema;
 use sql_cluster::result::ResultColumn;
 use sql_syntax::parameter::Parameters;
-use sqlparser::ast::Query;
+use sqlparser::ast::{DataType, Query};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The names of the columns of USING whose sides have different types, each with the type of the merged column. That is
+/// None if it differs between the joins of the query.
+pub type MergedTypes = BTreeMap<String, Option<DataType>>;
 
 /// Builds plans in place of `resolve`, `rewrite`, DataFusion's SQL planner, the passes on types and `lowering`.
 pub trait Planner: Send + Sync {
@@ -37,6 +42,14 @@ pub trait Planner: Send + Sync {
     ///
     /// Errors: name and type errors.
     fn describe(&self, schema: &dyn Schema, query: &Query, parameters: &mut [Type]) -> Result<Vec<Field>>;
+
+    /// For each column of a query that is a record or an array of them, the type to which its text can be cast back.
+    ///
+    /// Errors: name and type errors.
+    fn record_types(&self, schema: &dyn Schema, query: &Query) -> Result<Vec<Option<DataType>>>;
+
+    /// Errors: name and type errors.
+    fn merged_types(&self, schema: &dyn Schema, query: &Query) -> Result<MergedTypes>;
 
     /// See `Engine::lower_query`.
     fn lower_query(

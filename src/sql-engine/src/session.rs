@@ -227,7 +227,9 @@ impl Session {
     /// Resolves the names of a query in place. The calls of users' aggregates need not be expanded yet.
     pub fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<Output>> {
         let is_of_user = |name: &str| schema.routines_named(name).iter().any(|routine| routine.aggregate.is_some());
-        resolve(query, schema, &|name| self.is_aggregate(name) || is_of_user(name), false)
+        // The caller reports the errors of a query, which may be only a part of a statement.
+        let merged = self.planner_for(schema).and_then(|planner| planner.merged_types(schema, query).ok());
+        resolve(query, schema, &|name| self.is_aggregate(name) || is_of_user(name), merged.unwrap_or_default(), false)
     }
 
     pub fn is_aggregate(&self, name: &str) -> bool {
@@ -264,7 +266,7 @@ impl Session {
             if has_calls && placeholders.is_some() {
                 return Err(light::planner::unsupported("it calls a function that is interpreted"));
             }
-            let outputs = resolve(&mut query, &**schema, &|name| self.is_aggregate(name), true)?;
+            let outputs = resolve(&mut query, &**schema, &|name| self.is_aggregate(name), Default::default(), true)?;
             let functions = if has_calls { interpreted::lower_calls(&mut query)? } else { Vec::new() };
             let scans = Arc::new(AtomicU32::new(0));
             let names = CatalogContext {

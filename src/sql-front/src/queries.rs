@@ -10,7 +10,7 @@ use sql_cluster::result::{ResultColumn, RowSet, RowSink};
 use sql_cluster::stop::StopFlag;
 use sql_cluster::{Cluster, FunctionCaller, Schema};
 use sql_syntax::parameter::Parameters;
-use sqlparser::ast::Query;
+use sqlparser::ast::{CastKind, DataType, Expr, Query, SelectItem, SetExpr};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -85,6 +85,12 @@ pub trait QueryEngine: Send + Sync {
     /// Errors: name and type errors.
     fn describe(&self, schema: &dyn Schema, query: &Query, parameters: &mut [Type]) -> Result<Vec<Field>>;
 
+    /// A result has each record as its text. Returns for each such column of a query the type to which another query
+    /// can cast that text back. The list may end early.
+    ///
+    /// Errors: name and type errors.
+    fn record_types(&self, schema: &dyn Schema, query: &Query) -> Result<Vec<Option<DataType>>>;
+
     /// Fails if a query has a name that it does not define itself, such as a column of an enclosing query.
     fn check_names(&self, schema: &dyn Schema, query: &mut Query) -> Result<()> {
         match schema.uses_binder() {
@@ -122,4 +128,18 @@ pub trait QueryEngine: Send + Sync {
 
     /// Returns the distributed plan, one line per step. With `analyze`, runs the query and includes the measured costs.
     async fn explain(&self, cluster: &Arc<dyn Cluster>, input: QueryRequest<'_>, analyze: bool) -> Result<Vec<String>>;
+}
+
+pub(crate) fn cast_to(value: Expr, data_type: DataType) -> Expr {
+    Expr::Cast { kind: CastKind::Cast, expr: Box::new(value), data_type, array: false, format: None }
+}
+
+/// Casts the columns of a generated query, from the position `first` on, to these `QueryEngine::record_types`.
+pub(crate) fn restore_records(query: &mut Query, first: usize, types: &[Option<DataType>]) {
+    let SetExpr::Select(select) = &mut *query.body else { return };
+    for (item, ty) in select.projection.iter_mut().skip(first).zip(types) {
+        if let (SelectItem::ExprWithAlias { expr, .. }, Some(ty)) = (item, ty) {
+            *expr = cast_to(expr.clone(), ty.clone());
+        }
+    }
 }

@@ -16,10 +16,10 @@ use postgres::types::{Field, Type};
 use postgres::values::Style;
 use sql_cluster::Schema;
 use sql_cluster::result::ResultColumn;
-use sql_engine::planning::Planner;
+use sql_engine::planning::{MergedTypes, Planner};
 use sql_functions::limits::value_size::check_column_limit;
 use sql_syntax::parameter::Parameters;
-use sqlparser::ast::Query;
+use sqlparser::ast::{DataType, Query};
 use std::sync::Arc;
 
 pub struct BinderPlanner {
@@ -41,6 +41,10 @@ impl BinderPlanner {
 
     fn style_of(&self, schema: &dyn Schema) -> Result<Style> {
         (self.style)(schema).ok_or_else(|| Error::internal("a planner got a query that it does not serve"))
+    }
+
+    fn style_with_time(&self, schema: &dyn Schema) -> Result<Style> {
+        Ok(Style { now_us: Some(schema.now_us()), ..self.style_of(schema)? })
     }
 
     fn lower<T>(
@@ -81,7 +85,7 @@ impl Planner for BinderPlanner {
         schema: &dyn Schema,
         query: &Query,
     ) -> Result<(LogicalPlan, Vec<String>)> {
-        let style = Style { now_us: Some(schema.now_us()), ..self.style_of(schema)? };
+        let style = self.style_with_time(schema)?;
         let catalog = SchemaCatalog::new(schema, &style);
         catalog.find_writes(query)?;
         let mut bound = Binder::new(&catalog, &style, Vec::new()).bind_query(query)?;
@@ -92,8 +96,18 @@ impl Planner for BinderPlanner {
     }
 
     fn describe(&self, schema: &dyn Schema, query: &Query, parameters: &mut [Type]) -> Result<Vec<Field>> {
-        let style = Style { now_us: Some(schema.now_us()), ..self.style_of(schema)? };
+        let style = self.style_with_time(schema)?;
         description::describe(&SchemaCatalog::new(schema, &style), query, parameters)
+    }
+
+    fn record_types(&self, schema: &dyn Schema, query: &Query) -> Result<Vec<Option<DataType>>> {
+        let style = self.style_with_time(schema)?;
+        description::record_types(&SchemaCatalog::new(schema, &style), query)
+    }
+
+    fn merged_types(&self, schema: &dyn Schema, query: &Query) -> Result<MergedTypes> {
+        let style = self.style_with_time(schema)?;
+        description::merged_types(&SchemaCatalog::new(schema, &style), query)
     }
 
     fn lower_query(

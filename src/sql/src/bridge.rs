@@ -15,7 +15,7 @@ use sql_functions::limits::value_size::rows_within_copy_limit;
 use sql_functions::types::stored_type;
 use sql_syntax::parameter::Parameters;
 use sql_syntax::server_functions::has_side_effects_without_from;
-use sqlparser::ast::Query;
+use sqlparser::ast::{DataType, Query};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Instant;
@@ -123,6 +123,11 @@ impl QueryEngine for EngineWithLimits {
 
     fn describe(&self, schema: &dyn Schema, query: &Query, parameters: &mut [Type]) -> Result<Vec<Field>> {
         self.engine.describe(schema, query, parameters)
+    }
+
+    fn record_types(&self, schema: &dyn Schema, query: &Query) -> Result<Vec<Option<DataType>>> {
+        // Earlier builds cannot read the text of a record.
+        if schema.supports_format_24() { self.engine.record_types(schema, query) } else { Ok(Vec::new()) }
     }
 
     fn check_view(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<()> {

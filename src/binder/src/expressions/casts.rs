@@ -4,13 +4,15 @@ use super::without_parentheses;
 use crate::errors::{at, malformed, unsupported};
 use crate::scope::{Clause, folded, idents};
 use crate::{Binder, Domain};
-use model::Result;
 use model::interval::IntervalUnitName;
 use model::precision::DIGITS_MAX;
+use model::{ColumnType, Result};
 use scalar::errors::invalid_parameter;
 use scalar::table::CastContext;
-use scalar::{Base, Expr, Modifier, Operation, Type};
-use sql_syntax::types::{column_type, dimensions_and_element, spelling, user_type_name};
+use scalar::{Base, Expr, Field, Modifier, Operation, Type};
+use sql_syntax::parts::quoted;
+use sql_syntax::stored_value::{built_in_type, declared_type};
+use sql_syntax::types::{array_type, column_type, dimensions_and_element, spelling, user_type_name};
 use sqlparser::ast::{self, DataType, ExactNumberInfo, IntervalFields};
 use std::sync::Arc;
 
@@ -65,6 +67,29 @@ pub fn base_named(name: &str) -> Option<Type> {
     let ty = Type::from(postgres::types::TYPES.iter().find(|info| info.name == name)?.ty);
     let base = ty.element().unwrap_or(&ty).base();
     (base != Base::UNKNOWN && Type::from(base).category() != scalar::types::Category::PSEUDO).then_some(ty)
+}
+
+/// Names a type, without its modifiers, for a CAST that reads the text of its values. A record is a STRUCT of its fields.
+/// Returns None if there is no such name, or if reading the text needs the catalog.
+pub fn written_type(ty: &Type) -> Option<DataType> {
+    match ty {
+        Type::Base(base, _) => {
+            base_named(base.info()?.name).filter(|_| !base.is_oid_alias()).map(|_| built_in_type(*base))
+        }
+        Type::Enum(definition) => Some(declared_type(ColumnType::Enum(*definition), None)),
+        Type::Array(element) => Some(array_type(written_type(element)?, 1)),
+        Type::Record(fields) if fields.is_empty() => None,
+        Type::Record(fields) => {
+            let field = |it: &Field| {
+                let field_type = if it.ty.is_unknown() { DataType::Text } else { written_type(&it.ty)? };
+                Some(ast::StructField { field_name: Some(quoted(&it.name)), field_type, options: None })
+            };
+            Some(DataType::Struct(
+                fields.iter().map(field).collect::<Option<_>>()?,
+                ast::StructBracketKind::Parentheses,
+            ))
+        }
+    }
 }
 
 impl<'a> Binder<'a> {
@@ -132,6 +157,14 @@ impl<'a> Binder<'a> {
             }
             DataType::Interval { fields, precision } => {
                 Type::Base(Base::INTERVAL, interval_modifier(fields.map(last_unit).transpose()?, *precision)?)
+            }
+            // No SQL text has this form: see `written_type`.
+            DataType::Struct(fields, _) => {
+                let field = |it: &ast::StructField| {
+                    let name = it.field_name.as_ref().map(folded).unwrap_or_default();
+                    Ok(Field { name, ty: self.data_type(&it.field_type)? })
+                };
+                Type::Record(fields.iter().map(field).collect::<Result<_>>()?)
             }
             DataType::Regclass => Base::REGCLASS.into(),
             _ => Type::of_column(column_type(written)?, spelling(written)),

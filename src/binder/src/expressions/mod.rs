@@ -17,6 +17,7 @@ mod subqueries;
 mod windows;
 
 pub use calls::{argument_list, check_plain_call, function_name, is_keyword};
+pub use casts::written_type;
 pub use keyword_calls::trim_function;
 pub use literals::untyped;
 

@@ -10,6 +10,8 @@ pub struct QueryDescription {
     /// `Type::UNKNOWN` for a parameter to which the query gives no type.
     pub parameters: Vec<Type>,
     pub columns: Vec<DescribedColumn>,
+    /// The columns that USING and NATURAL merge, and whether the two sides of each have different types.
+    pub merged: Vec<(Field, bool)>,
 }
 
 pub struct DescribedColumn {
@@ -28,7 +30,7 @@ impl<'a> Binder<'a> {
         let columns = columns
             .map(|(field, output)| DescribedColumn { field, origin: self.origin(&query, &output.value) })
             .collect();
-        Ok(QueryDescription { parameters: self.parameters, columns })
+        Ok(QueryDescription { parameters: self.parameters, columns, merged: self.merged_types })
     }
 
     /// Follows an output through subqueries in FROM and WITH queries.

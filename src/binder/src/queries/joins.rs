@@ -6,7 +6,7 @@ use crate::errors::{invalid, malformed, refuse_present, unsupported};
 use crate::relation::{Computed, JoinKind, Query, Relation, Step, Subquery, SubqueryKind};
 use crate::scope::{Clause, FromItem, NamedColumn, exposed_columns, find_column, folded, idents, no_such_column};
 use model::{Result, sqlstate};
-use scalar::{Expr, Operation, Type};
+use scalar::{Expr, Field, Operation, Type};
 use sqlparser::ast::{self, JoinConstraint, JoinOperator};
 use std::collections::BTreeSet;
 
@@ -157,6 +157,8 @@ impl<'a> Binder<'a> {
             let pair = [column(&sides[0])?, column(&sides[1])?];
             let [mut left, mut right] = pair.clone();
             let ty = self.unify([&mut left, &mut right], "USING")?;
+            let field = Field { name: name.clone(), ty: ty.clone() };
+            self.merged_types.push((field, !pair[0].ty.is_same(&pair[1].ty)));
             merged.conditions.push(self.operator("=", pair)?);
             let is_unchanged = |side: &Expr| side.operands.is_empty() && side.ty == ty;
             let value = match kind {

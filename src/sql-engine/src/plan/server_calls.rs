@@ -127,6 +127,16 @@ pub fn node_has_calls(node: &LogicalPlan) -> bool {
     node.expressions().iter().any(has_calls)
 }
 
+/// Whether a select list or a condition both sets and reads run-time parameters, so that a row may need the calls of
+/// the row before it.
+pub fn sets_and_reads_settings(node: &LogicalPlan) -> bool {
+    let calls = |is_wanted: CallTest| matches!(called(node, is_wanted), Ok(Some(_)));
+    matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Filter(_))
+        && node.inputs().iter().any(|input| input.max_rows().is_none_or(|count| count > 1))
+        && calls(|call| effect_of(call.name()) == Some(Effect::SetConfig))
+        && calls(|call| effect_of(call.name()) == Some(Effect::ReadSetting))
+}
+
 /// Returns the columns that an expression reads, also through its subqueries.
 fn columns_read(expr: &Expr) -> DfResult<Vec<Column>> {
     let mut read = columns_read_by_subqueries(expr)?;

@@ -9,14 +9,14 @@ use crate::plan::scalar_subqueries::replace_with_values;
 use crate::plan::semantics::materialize::is_self_contained;
 use crate::plan::server_calls::constants::{constants_as_subqueries, without_calls_in_cells};
 use crate::plan::server_calls::placement::place_calls;
-use crate::plan::server_calls::rounds::{AddedColumn, Call, Round, next_round, passes_input_on};
+use crate::plan::server_calls::rounds::{AddedColumn, Call, Round, next_round, passes_input_on, stored_rows};
 use crate::plan::server_calls::sited::is_sequence_call;
 use crate::plan::server_calls::subqueries::{
     NumberedRows, is_unconditional_filter, replace_subqueries, subqueries_with_calls,
 };
 use crate::plan::server_calls::{
     LimitAbove, check_not_recursive, is_interpreted, is_notify, is_server_call, may_write, node_has_calls, plan_calls,
-    visible_columns, with_columns, with_inputs,
+    sets_and_reads_settings, visible_columns, with_columns, with_inputs,
 };
 use crate::plan::unnest::lateral_subquery_of;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -167,7 +167,58 @@ impl CallMaker<'_> {
         if !node_has_calls(&node) {
             return Ok(node);
         }
-        let (columns, mut sites) = (visible_columns(&node), Vec::new());
+        let mut sites = Vec::new();
+        let node = match sets_and_reads_settings(&node) {
+            true => self.make_row_by_row(node, limit, &mut sites).await?,
+            false => self.make_rounds(node, limit, &mut sites).await?,
+        };
+        self.running.calls.sites.extend(sites);
+        Ok(node)
+    }
+
+    /// Makes all rounds for a row before those of the next. This takes several plans for each row.
+    async fn make_row_by_row(
+        &mut self,
+        node: LogicalPlan,
+        limit: LimitAbove,
+        sites: &mut Vec<usize>,
+    ) -> Result<LogicalPlan> {
+        let input = node.inputs().first().copied().cloned().ok_or_else(|| Error::internal("a call has no rows"))?;
+        let input = with_columns(input.clone(), visible_columns(&input)).map_err(from_datafusion_error)?;
+        let CollectedRows { batches, reservation } = self.collect(&input).await?;
+        let count = batches.iter().map(RecordBatch::num_rows).sum();
+        for call in next_round(&node, String::new()).map_err(from_datafusion_error)?.iter().flat_map(|it| &it.calls) {
+            limit.check_call(&call.expr, count).map_err(from_datafusion_error)?;
+        }
+        let (mut results, reserved) = (Vec::new(), self.running.reservations.len());
+        for row in batches.iter().flat_map(|batch| (0..batch.num_rows()).map(|at| batch.slice(at, 1))) {
+            let of_row =
+                with_inputs(node.clone(), vec![self.stored(&input, &[row])?]).map_err(from_datafusion_error)?;
+            let rest = self.make_rounds(of_row, limit, sites).await?;
+            let computed = self.collect(&rest).await?.batches;
+            let bytes = computed.iter().map(RecordBatch::get_array_memory_size).sum();
+            reservation.try_grow(bytes).map_err(from_datafusion_error)?;
+            results.extend(computed);
+            self.running.reservations.truncate(reserved);
+        }
+        self.running.reservations.push(reservation);
+        self.stored(&with_columns(node.clone(), visible_columns(&node)).map_err(from_datafusion_error)?, &results)
+    }
+
+    /// Returns a plan that reads these rows of another from memory.
+    fn stored(&mut self, plan: &LogicalPlan, batches: &[RecordBatch]) -> Result<LogicalPlan> {
+        let schema = plan.schema();
+        stored_rows(&self.new_name(), schema, schema.fields().len(), batches, &[]).map_err(from_datafusion_error)
+    }
+
+    /// Adds the sites of the calls to `sites`.
+    async fn make_rounds(
+        &mut self,
+        mut node: LogicalPlan,
+        limit: LimitAbove,
+        sites: &mut Vec<usize>,
+    ) -> Result<LogicalPlan> {
+        let columns = visible_columns(&node);
         while let Some(round) = next_round(&node, self.new_name()).map_err(from_datafusion_error)? {
             for callee in round.calls.iter().filter_map(Call::callee) {
                 if callee.site.is_some_and(|site| self.running.calls.sites.contains(&site)) {
@@ -179,7 +230,6 @@ impl CallMaker<'_> {
             let input = self.make_round(&round, limit).await?;
             node = round.finish(input).map_err(from_datafusion_error)?;
         }
-        self.running.calls.sites.extend(sites);
         if passes_input_on(&node) { with_columns(node, columns).map_err(from_datafusion_error) } else { Ok(node) }
     }
 

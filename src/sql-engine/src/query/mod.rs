@@ -277,6 +277,11 @@ impl Engine {
         planner.describe(schema, query, parameters)
     }
 
+    /// See `Planner::record_types`. The list is empty for a caller that no planner serves.
+    pub fn record_types(&self, schema: &dyn Schema, query: &Query) -> Result<Vec<Option<sqlparser::ast::DataType>>> {
+        self.session.planner_for(schema).map_or(Ok(Vec::new()), |planner| planner.record_types(schema, query))
+    }
+
     /// Checks the query of a new view.
     ///
     /// Errors: name and type errors, also for a date such as `'today'`, which each reader would read differently.

@@ -1,11 +1,12 @@
 //! Resolves FROM: finds the tables and columns that a query can see, and rewrites USING and NATURAL joins with ON.
 
+use crate::planner::MergedTypes;
 use crate::resolve::Resolver;
 use crate::resolve::order::sort_columns_of;
 use crate::resolve::outputs::{Output, OutputNaming};
 use crate::resolve::scope::{Column, QueryLevel, Relation, Scope, unused_name, with_name_hint};
 use crate::rewrite::{binary, boolean, call};
-use model::{Code, ColumnType, Error, Result, Table};
+use model::{Code, Error, Result, Table};
 use pgcatalog::relations::{self, PG_CATALOG, RelationKind};
 use sql_cluster::{HIDDEN_COLUMNS_SCHEMA, SystemColumns};
 use sql_syntax::PUBLIC_SCHEMA;
@@ -13,10 +14,10 @@ use sql_syntax::balance::balance;
 use sql_syntax::fold_case;
 use sql_syntax::parts::{alias, column, derived_table, lateral_table_if, quoted, select, without_joins};
 use sql_syntax::position::locate_at_name;
-use sql_syntax::types::data_type_of;
+use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    BinaryOperator, CastKind, DataType, ExactNumberInfo, Expr, Join, JoinConstraint, JoinOperator, ObjectName,
-    ObjectNamePart, Query, SelectItem, TableAlias, TableFactor, TableWithJoins,
+    BinaryOperator, CaseWhen, CastKind, DataType, Expr, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart,
+    Query, SelectItem, TableAlias, TableFactor, TableWithJoins,
 };
 use std::sync::Arc;
 
@@ -265,7 +266,7 @@ impl Resolver<'_> {
             let both = self.levels.pop().and_then(|mut level| level.scopes.pop()).unwrap_or_default();
             return Ok(one_side(both, sides, shows));
         }
-        let (common, condition) = common_columns(&left, &right, &names, supplier, self.schema.uses_binder())?;
+        let (common, condition) = common_columns(&left, &right, &names, supplier, &self.merged_types)?;
         *constraint = JoinConstraint::On(condition);
         let sides = [left.columns.len(), left.relations.len()];
         let mut both = one_side(left.merge(right)?, sides, shows);
@@ -326,7 +327,7 @@ fn common_columns(
     right: &Scope,
     names: &[String],
     supplier: Side,
-    uses_binder: bool,
+    merged_types: &MergedTypes,
 ) -> Result<(Vec<Column>, Expr)> {
     let of = |side: &Scope, name: &String| match side.unique_column(name)? {
         Some(column) => Ok(column.expr.clone()),
@@ -344,49 +345,33 @@ fn common_columns(
             Some(before) => binary(before, BinaryOperator::And, equal),
             None => equal,
         });
-        let types = stored_type(left, &l).zip(stored_type(right, &r)).filter(|_| uses_binder);
-        let expr = match supplier {
-            Side::Left => with_common_type(l, types),
-            Side::Right => with_common_type(r, types.map(|(left, right)| (right, left))),
-            Side::Either => call("coalesce", vec![l, r]),
+        let cast = |it, ty: &DataType| Expr::Cast {
+            kind: CastKind::Cast,
+            expr: Box::new(it),
+            data_type: ty.clone(),
+            array: false,
+            format: None,
+        };
+        let expr = match (supplier, merged_types.get(name)) {
+            (Side::Either, _) | (Side::Left, Some(None)) => call("coalesce", vec![l, r]),
+            // As in the join, the type of the left side comes first: CASE begins with that of its ELSE.
+            (Side::Right, Some(None)) => Expr::Case {
+                case_token: AttachedToken::empty(),
+                end_token: AttachedToken::empty(),
+                operand: None,
+                conditions: vec![CaseWhen { condition: boolean(true), result: r }],
+                else_result: Some(Box::new(l)),
+            },
+            (Side::Left, Some(Some(ty))) => cast(l, ty),
+            (Side::Right, Some(Some(ty))) => cast(r, ty),
+            (Side::Left, None) => l,
+            (Side::Right, None) => r,
         };
         common.push(Column { name: name.clone(), expr });
     }
     let mut condition = condition.unwrap_or_else(|| boolean(true));
     balance(&mut condition);
     Ok((common, condition))
-}
-
-/// The type of a column of a stored table.
-fn stored_type(scope: &Scope, expr: &Expr) -> Option<ColumnType> {
-    scope.relations.iter().find_map(|relation| {
-        let (table, column) = (relation.table.as_ref()?, relation.columns.iter().position(|it| it.expr == *expr)?);
-        table.visible_positions().nth(column).map(|at| table.columns[at].ty)
-    })
-}
-
-/// Converts a number or a time that is merged with a wider one. `types` are its own type and that of the other.
-fn with_common_type(column: Expr, types: Option<(ColumnType, ColumnType)>) -> Expr {
-    use ColumnType as T;
-    let rank = |ty| match ty {
-        T::SmallInt | T::Date => Some(0),
-        T::Integer | T::Timestamp => Some(1),
-        T::BigInt | T::TimestampTz => Some(2),
-        T::Decimal { .. } | T::Numeric { .. } => Some(3),
-        T::Real => Some(4),
-        T::Double => Some(5),
-        _ => None,
-    };
-    let data_type = match types.filter(|(own, other)| rank(*own).is_some() && rank(*own) < rank(*other)) {
-        Some((_, T::Decimal { .. } | T::Numeric { .. })) => Some(DataType::Numeric(ExactNumberInfo::None)),
-        wider => wider.and_then(|(_, other)| data_type_of(other).ok()),
-    };
-    match data_type {
-        Some(data_type) => {
-            Expr::Cast { kind: CastKind::Cast, expr: Box::new(column), data_type, array: false, format: None }
-        }
-        None => column,
-    }
 }
 
 /// Merges comma-separated tables into one join tree if a LATERAL inside a join may reference an earlier one. The

@@ -3,12 +3,14 @@
 use crate::ddl::function_calls;
 use crate::ddl::new_column::FillInputs;
 use crate::parse::ddl::check_text;
+use crate::parse::ddl::column::{compile_default, stored_number};
+use crate::parse::template::parse_query_template;
 use crate::program::literals::{Place, with_fixed_times, with_fixed_times_in};
 use crate::program::{
     AllowedSteps, ExprContext, Scope, ScopeColumn, columns_of, compile_for_column, compile_with_cast, is_assignable,
     rules_of, type_class_of,
 };
-use crate::statement::DeclaredType;
+use crate::statement::{DeclaredType, DefaultDraft};
 use model::conversion::convert;
 use model::precision::{DIGITS_MAX, fit, rounded_digits};
 use model::program::Step;
@@ -21,6 +23,7 @@ use model::{
 use postgres::local_time::convert_for_assignment;
 use sql_cluster::Schema;
 use sql_cluster::rules::Rules;
+use sql_syntax::call::expression_of;
 use sql_syntax::parts::quoted;
 use sqlparser::ast::Expr;
 
@@ -68,6 +71,8 @@ pub(crate) fn type_change_alterations(
     let mut alterations = vec![change];
     if !is_widened && matches!(column.generated, Some(Generated::Identity { .. })) {
         alterations.extend(identity(column, ty)?);
+    } else if let Some(default) = default_from_its_digits(column, ty, form) {
+        alterations.push(default);
     } else if !is_widened && column.has_own_default() {
         alterations.extend(default(column, ty, spelling, form.rules())?);
     }
@@ -162,6 +167,23 @@ fn original_columns(table: &Table, original: &Table) -> Vec<ScopeColumn> {
         ScopeColumn { name, ..ScopeColumn::of(table, at) }
     };
     columns_of(table).into_iter().map(unconverted).collect()
+}
+
+/// Converts a numeric default from the number that was written, which the old type may have rounded.
+fn default_from_its_digits(column: &Column, ty: ColumnType, form: AllowedSteps) -> Option<Alteration> {
+    let loses_padding = matches!(column.ty, ColumnType::Decimal { .. }) && ty == ColumnType::NUMERIC;
+    let is_inexact = column.default_text.is_some() || column.ty == ColumnType::Real || loses_padding;
+    let stored = column
+        .default
+        .as_ref()
+        .filter(|_| is_inexact && type_class_of(ty) == type_class_of(column.ty) && column.has_own_default())?;
+    let digits = stored_number(stored, column.ty)?.to_string();
+    let query = parse_query_template(&format!("SELECT {}", column.default_text.as_ref().unwrap_or(&digits))).ok()?;
+    let written = expression_of(&query)?;
+    let draft = compile_default(written, ty, form).ok()?;
+    let text = draft.text(written, ty).ok()?;
+    let DefaultDraft::Constant(value) = draft else { return None };
+    Some(Alteration::SetDefault { column: column.name.clone(), default: Some(value), generated: None, text })
 }
 
 /// The column's default for the new type, if it has one.

@@ -9,7 +9,6 @@ use crate::ddl::{
     namespaces, new_column, older_formats, primary_keys, routines, sequences, user_types, view_readers,
 };
 use crate::names::NameResolver;
-use crate::parse::ddl::column::text_of_computation;
 use crate::parse::ddl::{check_text, default_check_constraint_name};
 use crate::program::literals::{Place, with_fixed_times, with_fixed_times_in};
 use crate::program::{AllowedSteps, columns_of, times};
@@ -342,8 +341,7 @@ fn set_default(column: &Column, value: Option<&Expr>, schema: &dyn Schema) -> Re
         error.message = format!("column \"{}\": {}", column.name, error.message);
         error
     })?;
-    let folded = value.filter(|_| matches!(draft, Some(DefaultDraft::Constant(_))));
-    let text = folded.map(text_of_computation).transpose()?.flatten();
+    let text = draft.as_ref().zip(value).map(|(draft, value)| draft.text(value, column.ty)).transpose()?.flatten();
     let (default, generated) = match draft {
         None => column.domain.as_ref().map_or((None, None), |it| (it.default.clone(), it.generated.clone())),
         Some(DefaultDraft::Constant(value)) => (Some(value).filter(|value| !value.is_null()), None),

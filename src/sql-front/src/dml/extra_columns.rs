@@ -7,13 +7,25 @@ use crate::decimal_scale::NeededDigits;
 use crate::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
 use crate::dml::{DmlExecution, Returning, TargetRowsQuery};
 use crate::expand::{nextval, views};
+use crate::queries::restore_records;
 use crate::statement::returning::ExtraColumn;
 use model::{Code, Column, ColumnType, Error, Result, Table, Value};
 use postgres::types::Type;
 use sql_cluster::result::RowSet;
 use sql_cluster::{RowChange, Schema};
 use sql_syntax::{literal, parts};
-use sqlparser::ast::{BinaryOperator, Expr, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, Query, SetExpr};
+use sqlparser::ast::{
+    BinaryOperator, DataType, Expr, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, Query, SetExpr,
+};
+
+/// An extra column, with the type of its values in the rows.
+#[derive(Clone, Debug)]
+pub(super) struct SuppliedColumn {
+    column: ExtraColumn,
+    ty: ColumnType,
+    /// See `QueryEngine::record_types`.
+    record_type: Option<DataType>,
+}
 
 impl TargetRowsQuery {
     /// The columns of FROM or USING that RETURNING reads. They are the last ones of the query.
@@ -27,25 +39,25 @@ pub(super) fn join_relations(
     query: &mut Query,
     table: &Table,
     qualifier: &str,
-    extra: &[(ExtraColumn, ColumnType)],
+    extra: &[SuppliedColumn],
     rows: &[Vec<Value>],
     schema: &dyn Schema,
 ) -> Result<()> {
     let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("generated SQL is not SELECT")) };
     let mut start = table.columns.len();
     let mut equalities = Vec::new();
-    for group in extra.chunk_by(|(a, _), (b, _)| a.relation_name() == b.relation_name()) {
-        let (name, range) = (group[0].0.relation_name(), start..start + group.len());
+    for group in extra.chunk_by(|a, b| a.column.relation_name() == b.column.relation_name()) {
+        let (name, range) = (group[0].column.relation_name(), start..start + group.len());
         start = range.end;
         let values = rows.iter().map(|row| row.get(range.clone())).collect::<Option<Vec<_>>>();
         let values = values.ok_or_else(|| Error::internal("a returned row lacks its extra columns"))?;
-        let columns = group.iter().map(|(column, ty)| Column::new(&column.name, *ty, true)).collect();
-        select.from.push(literal_rows::relation(
-            &Table { columns, ..table.clone() },
-            name,
-            values.into_iter(),
-            schema,
-        )?);
+        let columns = group.iter().map(|it| Column::new(&it.column.name, it.ty, true)).collect();
+        let mut relation =
+            literal_rows::relation(&Table { columns, ..table.clone() }, name, values.into_iter(), schema)?;
+        let records: Vec<_> = group.iter().map(|it| it.record_type.clone()).collect();
+        // The row number comes first.
+        restore_records(literal_rows::subquery(&mut relation)?, 1, &records);
+        select.from.push(relation);
         equalities.push(binary(row_number(qualifier), BinaryOperator::Eq, row_number(name)));
     }
     select.selection = equalities.into_iter().reduce(|left, right| binary(left, BinaryOperator::And, right));
@@ -89,7 +101,8 @@ impl DmlExecution<'_> {
         for (row, &is_updated) in rows.iter_mut().zip(are_updated) {
             row.push(Value::Integer(is_updated.into()));
         }
-        self.compute_returning(&returning.with_supplied(vec![(xmax.clone(), ColumnType::BigInt)]), &rows).await
+        let supplied = SuppliedColumn { column: xmax.clone(), ty: ColumnType::BigInt, record_type: None };
+        self.compute_returning(&returning.with_supplied(vec![supplied]), &rows).await
     }
 
     /// Computes the RETURNING of an UPDATE or DELETE, for rows that end with the values of its `extra_columns`.
@@ -103,7 +116,7 @@ impl DmlExecution<'_> {
             return self.compute_returning(returning, rows).await;
         }
         let mut supplied = self.with_types(selected.extra_columns(), selected.query.clone()).await?;
-        for (from_end, (_, ty)) in supplied.iter_mut().rev().enumerate() {
+        for (from_end, SuppliedColumn { ty, .. }) in supplied.iter_mut().rev().enumerate() {
             let values = rows.iter().filter_map(|row| row.iter().nth_back(from_end));
             *ty = values.fold(NeededDigits::default(), NeededDigits::with).adjust(*ty);
         }
@@ -113,7 +126,7 @@ impl DmlExecution<'_> {
     /// Finds the types of the extra columns, which are the last ones of the query of an UPDATE or DELETE.
     ///
     /// Errors: `Unsupported` for a value that no column could hold, such as a whole row.
-    async fn with_types(&self, extra: &[ExtraColumn], mut query: Box<Query>) -> Result<Vec<(ExtraColumn, ColumnType)>> {
+    async fn with_types(&self, extra: &[ExtraColumn], mut query: Box<Query>) -> Result<Vec<SuppliedColumn>> {
         if let SetExpr::Select(select) = &mut *query.body {
             let others = select.projection.len().saturating_sub(extra.len());
             select.projection.drain(..others);
@@ -124,13 +137,14 @@ impl DmlExecution<'_> {
         nextval::stub_nextval(&mut query, &*schema)?;
         let query = if schema.uses_binder() { views::with_limit_zero(&query)? } else { query };
         let fields = if schema.uses_binder() { self.engine.fields(&schema, &query)? } else { Vec::new() };
+        let mut records = self.engine.record_types(&*schema, &query)?.into_iter();
         let mut types = self.engine.query(self.cluster, self.request(query)).await?.exact_types();
         // The fields of two rows must have equal types to be compared.
         for (ty, _) in types.iter_mut().zip(fields).filter(|(_, field)| field.ty == Type::VARCHAR) {
             *ty = Some(ColumnType::Varchar { length: sql_syntax::types::LENGTH_MAX as u32 });
         }
         let typed = extra.iter().zip(types).map(|(column, ty)| match ty {
-            Some(ty) => Ok((column.clone(), ty)),
+            Some(ty) => Ok(SuppliedColumn { column: column.clone(), ty, record_type: records.next().flatten() }),
             None => {
                 let message = format!("RETURNING of \"{}\" is not supported for its type", column.name);
                 Err(Error::new(Code::Unsupported, message).with_hint("CAST it in a subquery of FROM or USING"))

@@ -80,7 +80,7 @@ fn only_from(body: &mut SetExpr) -> Result<&mut TableWithJoins> {
     }
 }
 
-fn subquery(from: &mut TableWithJoins) -> Result<&mut sqlparser::ast::Query> {
+pub(super) fn subquery(from: &mut TableWithJoins) -> Result<&mut sqlparser::ast::Query> {
     match &mut from.relation {
         TableFactor::Derived { subquery, .. } => Ok(subquery),
         _ => Err(bad_template()),

@@ -4,13 +4,13 @@
 //! list over the rows as literals.
 
 use crate::dml::DmlExecution;
-use crate::dml::extra_columns::join_relations;
+use crate::dml::extra_columns::{SuppliedColumn, join_relations};
 use crate::dml::literal_rows::{self, column};
 use crate::dml::select::columns_read;
 use crate::expand::views;
 use crate::params::substitute;
 use crate::statement::returning::ExtraColumn;
-use model::{Code, ColumnType, Error, Result, Table, Value};
+use model::{Code, Error, Result, Table, Value};
 use sql_cluster::Schema;
 use sql_cluster::result::{ResultColumn, ResultColumns, RowSet};
 use sql_syntax::fold_case;
@@ -31,7 +31,7 @@ pub(crate) struct Returning {
     /// The columns in the list that the table does not have.
     pub extra: Vec<ExtraColumn>,
     /// Those of `extra` whose values follow the table's in each row.
-    supplied: Vec<(ExtraColumn, ColumnType)>,
+    supplied: Vec<SuppliedColumn>,
 }
 
 #[derive(Clone)]
@@ -53,7 +53,7 @@ impl Returning {
     }
 
     /// Returns the list for rows that have the values of these columns after those of the table.
-    pub(super) fn with_supplied(&self, supplied: Vec<(ExtraColumn, ColumnType)>) -> Self {
+    pub(super) fn with_supplied(&self, supplied: Vec<SuppliedColumn>) -> Self {
         Self { supplied, ..self.clone() }
     }
 

@@ -9,7 +9,7 @@ use super::row_arrays::RowArrays;
 use crate::dml::{PendingWrites, Retries, RowCheck};
 use crate::expand::views::for_binder::reads_view_that;
 use crate::plain_numeric::rows_without_padding;
-use crate::queries::QueryRequest;
+use crate::queries::{QueryRequest, restore_records};
 use crate::rights::required_rights;
 use crate::statement::compound::Definitions;
 use crate::statement::{Compound, Statement};
@@ -192,7 +192,9 @@ impl Execution<'_> {
             };
             columns.push((column.name.clone(), ty));
         }
-        rows.into_query(&columns, &*schema)
+        let mut literals = rows.into_query(&columns, &*schema)?;
+        restore_records(&mut literals, 0, &engine.record_types(&*schema, &query)?);
+        Ok(literals)
     }
 
     /// Returns the plans of the main statement and of each change, in their order. A RETURNING has no rows in them.

@@ -2,14 +2,15 @@
 
 use super::{Execution, TypedRows};
 use crate::expand::views::with_limit_zero;
-use crate::locking::{LockingLateral, LockingSubquery, ReplaceQuery, ReplaceWithRows, may_have_locks};
+use crate::locking::{LockingLateral, LockingSubquery, ReplaceQuery, ReplaceWithRows, StripLocks, may_have_locks};
 use crate::routine::typed::walk_whole_statement;
 use crate::statement::Statement;
 use futures::future::BoxFuture;
 use model::{Code, Error, Result};
+use sql_cluster::result::{ResultColumn, ResultType, RowSet};
 use sql_syntax::parts::{select, table};
 use sql_syntax::{fold_case, walk};
-use sqlparser::ast::{Expr, Query, SelectItem};
+use sqlparser::ast::{DataType, Expr, Query, SelectItem};
 
 impl Execution<'_> {
     /// Returns the statement without locking subqueries; None if it has no locking clause. A query keeps its own
@@ -42,10 +43,10 @@ impl Execution<'_> {
                     }
                 } else {
                     let (rows, types) = Box::pin(self.run_alone(&found, found.query.clone())).await?;
-                    walk_whole_statement(
-                        &mut statement,
-                        &mut ReplaceWithRows::new(found.query, &rows, &types, self.cluster.schema().uses_binder())?,
-                    )?;
+                    let records = self.record_types(&found, found.query.clone(), &rows)?;
+                    let replace =
+                        ReplaceWithRows::new(found.query, &rows, &types, self.cluster.schema().uses_binder())?;
+                    walk_whole_statement(&mut statement, &mut replace.with_records(records))?;
                 }
             }
             if let Statement::Query(query) = &mut statement {
@@ -69,6 +70,18 @@ impl Execution<'_> {
             ),
             _ => error,
         })
+    }
+
+    /// The `QueryEngine::record_types` of a query for which `run_alone` has returned these rows.
+    fn record_types(&self, found: &LockingSubquery, query: Query, rows: &RowSet) -> Result<Vec<Option<DataType>>> {
+        let may_be_record = |it: &ResultColumn| matches!(it.ty, ResultType::Text | ResultType::Array(_));
+        let schema = self.cluster.schema();
+        if !schema.uses_binder() || !rows.columns.iter().any(may_be_record) {
+            return Ok(Vec::new());
+        }
+        let mut query = found.standalone(query)?.0;
+        walk::change(&mut query, &mut StripLocks::default())?;
+        self.executor.engine.record_types(&*schema, &*self.bind_for_explain(&query, &*schema)?)
     }
 
     /// Finds a WITH query that might give the subquery and the rest of the statement different rows, as one with LIMIT
@@ -102,8 +115,8 @@ impl Execution<'_> {
             *self.materialize(&found.standalone(lateral.outer_query(&conditions))?.0, None, &mut 0).await?;
         let keys_query = lateral.keys_query(outer_rows.clone());
         let (keys, key_types) = self.collect_rows(self.bind_query(&keys_query).await?).await?;
-        let (keys, nulls) = ReplaceWithRows::new(keys_query, &keys, &key_types, self.cluster.schema().uses_binder())?
-            .into_literals()?;
+        let (keys, nulls) =
+            ReplaceWithRows::new(keys_query, &keys, &key_types, self.cluster.schema().uses_binder())?.into_literals();
         let (mut all, types) = self.run_alone(found, *with_limit_zero(&lateral.subquery_for(&nulls)?)?).await?;
         for key in keys {
             self.check_interrupts().await?;
@@ -112,10 +125,10 @@ impl Execution<'_> {
             all.count += set.count;
         }
         let mut locked_rows = lateral.subquery.clone();
-        walk::change(
-            &mut locked_rows,
-            &mut ReplaceWithRows::new(lateral.subquery.clone(), &all, &types, self.cluster.schema().uses_binder())?,
-        )?;
+        let records = self.record_types(found, lateral.subquery_for(&nulls)?, &all)?;
+        let replace =
+            ReplaceWithRows::new(lateral.subquery.clone(), &all, &types, self.cluster.schema().uses_binder())?;
+        walk::change(&mut locked_rows, &mut replace.with_records(records))?;
         lateral.with_rows(outer_rows, locked_rows, &all.columns)
     }
 

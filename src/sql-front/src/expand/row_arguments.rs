@@ -80,31 +80,3 @@ fn row_text(fields: impl Iterator<Item = Expr>) -> Result<Expr> {
     parts.push(text(")"));
     Ok(builtin_call("concat", parts))
 }
-
-/// Splits the text of a row into its `count` fields, which are strings or NULL.
-///
-/// Errors: `WrongType`.
-pub(crate) fn split_row(row: &str, count: usize) -> Result<Vec<Value>> {
-    let malformed = || {
-        let message = format!("malformed record literal: a row of {count} fields is needed");
-        Error::precise(Code::WrongType, sqlstate::INVALID_TEXT_REPRESENTATION, message)
-            .with_hint("pass the name of a table, a record or ROW(...)")
-    };
-    let mut chars = row.trim().strip_prefix('(').ok_or_else(malformed)?.chars().peekable();
-    let (mut fields, mut field, mut is_quoted) = (Vec::new(), None::<String>, false);
-    while fields.len() < count {
-        match chars.next().ok_or_else(malformed)? {
-            '\\' => field.get_or_insert_default().push(chars.next().ok_or_else(malformed)?),
-            '"' if is_quoted && chars.next_if_eq(&'"').is_some() => field.get_or_insert_default().push('"'),
-            '"' => (is_quoted, field) = (!is_quoted, field.or(Some(String::new()))),
-            end @ (',' | ')') if !is_quoted => {
-                fields.push(field.take().map_or(Value::Null, Value::Text));
-                if (end == ')') != (fields.len() == count) {
-                    return Err(malformed());
-                }
-            }
-            other => field.get_or_insert_default().push(other),
-        }
-    }
-    if chars.next().is_some() { Err(malformed()) } else { Ok(fields) }
-}

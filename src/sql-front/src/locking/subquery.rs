@@ -1,6 +1,7 @@
 //! Visitors for locking subqueries, which run before their statement and are replaced by their rows.
 
 use crate::parse::template::parse_query_template;
+use crate::queries::cast_to;
 use model::msgpack::Reader;
 use model::{ColumnType, Error, Result, Value};
 use sql_cluster::result::{ResultType, RowSet};
@@ -8,7 +9,7 @@ use sql_syntax::literal;
 use sql_syntax::parts::quoted;
 use sql_syntax::types::data_type_of;
 use sql_syntax::walk::RewritingVisitor;
-use sqlparser::ast::{CastKind, Expr, Query, SelectItem, SetExpr, Spanned, TableFactor};
+use sqlparser::ast::{DataType, Expr, Query, SelectItem, SetExpr, Spanned, TableFactor};
 
 /// Replaces a query with another. The pair is None from then on.
 pub(crate) struct ReplaceQuery(pub Option<(Query, Query)>);
@@ -45,7 +46,7 @@ pub(crate) struct ReplaceWithRows<'s> {
     rows: Vec<Vec<Expr>>,
     nulls: Vec<Expr>,
     /// For each column whose literals are strings that stand for another type, that type.
-    casts: Vec<Option<ColumnType>>,
+    casts: Vec<Option<DataType>>,
     uses_binder: bool,
 }
 
@@ -56,7 +57,7 @@ impl<'s> ReplaceWithRows<'s> {
         for (column, stored) in set.columns.iter().zip(types) {
             let cast = stored.filter(|ty| needs_cast(*ty) && column.ty != ResultType::Array(None));
             nulls.push(typed_null(if cast.is_some() { ResultType::Text } else { column.ty }, *stored)?);
-            casts.push(cast);
+            casts.push(cast.map(data_type_of).transpose()?);
         }
         let mut reader = Reader::new(&set.rows);
         let row = |_| {
@@ -73,12 +74,26 @@ impl<'s> ReplaceWithRows<'s> {
         })
     }
 
+    /// See `QueryEngine::record_types`.
+    pub fn with_records(mut self, types: Vec<Option<DataType>>) -> Self {
+        self.casts.iter_mut().zip(types).for_each(|(cast, record)| *cast = record.or(cast.take()));
+        self
+    }
+
     /// Returns the rows as expressions of their types, and a row of NULLs.
-    pub fn into_literals(self) -> Result<(Vec<Vec<Expr>>, Vec<Expr>)> {
-        let typed = |row: Vec<Expr>| -> Result<Vec<Expr>> {
-            row.into_iter().zip(&self.casts).map(|(value, ty)| cast_to(value, *ty, self.uses_binder)).collect()
-        };
-        Ok((self.rows.into_iter().map(typed).collect::<Result<_>>()?, typed(self.nulls)?))
+    pub fn into_literals(mut self) -> (Vec<Vec<Expr>>, Vec<Expr>) {
+        let rows = std::mem::take(&mut self.rows);
+        let typed = |row: Vec<Expr>| row.into_iter().enumerate().map(|(at, value)| self.cast(value, at)).collect();
+        (rows.into_iter().map(typed).collect(), typed(self.nulls.clone()))
+    }
+
+    fn cast(&self, value: Expr, column: usize) -> Expr {
+        let Some(ty) = &self.casts[column] else { return value };
+        let mut cast = cast_to(value, ty.clone());
+        if !self.uses_binder {
+            literal::keep_element_type(&mut cast);
+        }
+        cast
     }
 
     fn take_if_same(&mut self, query: &Query) -> bool {
@@ -90,16 +105,6 @@ impl<'s> ReplaceWithRows<'s> {
 fn needs_cast(ty: ColumnType) -> bool {
     matches!(ty, ColumnType::Char { .. } | ColumnType::Jsonb)
         || matches!(ty.element(), Some(ColumnType::Json | ColumnType::Jsonb | ColumnType::Uuid))
-}
-
-fn cast_to(value: Expr, ty: Option<ColumnType>, uses_binder: bool) -> Result<Expr> {
-    let Some(ty) = ty else { return Ok(value) };
-    let (expr, data_type) = (Box::new(value), data_type_of(ty)?);
-    let mut cast = Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
-    if !uses_binder {
-        literal::keep_element_type(&mut cast);
-    }
-    Ok(cast)
 }
 
 fn typed_null(ty: ResultType, stored: Option<ColumnType>) -> Result<Expr> {
@@ -138,13 +143,13 @@ impl RewritingVisitor for ReplaceWithRows<'_> {
         match expr {
             _ if self.nulls.len() != 1 => {}
             Expr::Subquery(query) if self.rows.len() <= 1 && self.take_if_same(query) => {
-                *expr = cast_to(self.rows.first().unwrap_or(&self.nulls)[0].clone(), self.casts[0], self.uses_binder)?;
+                *expr = self.cast(self.rows.first().unwrap_or(&self.nulls)[0].clone(), 0);
             }
             Expr::InSubquery { expr: left, subquery, negated }
                 if !self.rows.is_empty() && self.take_if_same(subquery) =>
             {
-                let list = self.rows.concat().into_iter().map(|value| cast_to(value, self.casts[0], self.uses_binder));
-                *expr = Expr::InList { expr: left.clone(), list: list.collect::<Result<_>>()?, negated: *negated };
+                let list = self.rows.concat().into_iter().map(|value| self.cast(value, 0));
+                *expr = Expr::InList { expr: left.clone(), list: list.collect(), negated: *negated };
             }
             _ => {}
         }
@@ -161,8 +166,8 @@ impl RewritingVisitor for ReplaceWithRows<'_> {
         let unexpected = || Error::internal("generated SQL has an unexpected structure");
         let SetExpr::Select(select) = &mut *query.body else { return Err(unexpected()) };
         select.projection.clear();
-        for ((name, ty), column) in names.iter().zip(&self.casts).zip(self.set.columns.iter()) {
-            let expr = cast_to(Expr::Identifier(quoted(name)), *ty, self.uses_binder)?;
+        for (at, (name, column)) in names.iter().zip(self.set.columns.iter()).enumerate() {
+            let expr = self.cast(Expr::Identifier(quoted(name)), at);
             select.projection.push(SelectItem::ExprWithAlias { expr, alias: quoted(&column.name) });
         }
         let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation) else {

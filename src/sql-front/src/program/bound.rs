@@ -103,6 +103,13 @@ impl BoundExpression {
         2 * self.plan.tree.len() + self.tree.nodes().count() * size_of::<Expr>()
     }
 
+    /// Whether PostgreSQL takes it to be independent of the time zone, as it does `age` of two instants.
+    pub(super) fn is_immutable(&self) -> bool {
+        let is_age =
+            |node: &Expr| matches!(node.operation, Operation::Call(it) if it.id == "age(timestamptz,timestamptz)");
+        self.tree.nodes().all(|node| is_age(node) || !reads_time_zone(node))
+    }
+
     fn value<'a>(&'a self, inputs: &Inputs<'a>) -> Result<Value> {
         if self.tree.operation != Operation::And {
             return inputs.evaluate(&self.tree).map(Cow::into_owned);
@@ -152,7 +159,7 @@ fn has_instant(ty: &Type) -> bool {
 fn reads_time_zone(node: &Expr) -> bool {
     let has_instants = || node.operands.iter().chain([node]).any(|it| has_instant(&it.ty));
     match node.operation {
-        Operation::Call(entry) if entry.signature.name == "age" && reads_time(node) => true,
+        Operation::Call(entry) if entry.signature.name == "age" => reads_time(node) || has_instants(),
         Operation::Call(entry) if entry.id == "date_trunc(text,timestamptz,text)" || reads_time(node) => false,
         Operation::Call(entry) if matches!(entry.signature.name.as_str(), "extract" | "date_part") => {
             let is_epoch = node.operands[0].as_constant() == Some(&Value::Text("epoch".into()));

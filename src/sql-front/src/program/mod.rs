@@ -260,7 +260,10 @@ pub(super) fn compile_immutable_expression(
     // An expression that is immutable by the old rules stays so, and computes in UTC.
     let reads_zone = |step: &Step| {
         let Step::Sql(sql) = step else { return false };
-        [Rules::new(sql.rules()), Rules::old()].into_iter().all(|it| reads_time_zone(sql.text(), sql.inputs(), it))
+        let (text, inputs, rules) = (sql.text(), sql.inputs(), Rules::new(sql.rules()));
+        let is_immutable = || BoundExpression::new(text, inputs, rules.dialect).is_ok_and(|it| it.is_immutable());
+        [rules, Rules::old()].into_iter().all(|it| reads_time_zone(text, inputs, it))
+            && !(rules.uses_binder() && is_immutable())
     };
     let converts_instant =
         from.is_some_and(|from| (from == ColumnType::TimestampTz) != (to == ColumnType::TimestampTz));

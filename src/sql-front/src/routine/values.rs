@@ -2,11 +2,11 @@
 //!
 //! Variables hold a CHAR without its padding. A NUMERIC without a precision keeps the scale of its value.
 
-use crate::body::datum::{EXACT_NUMERIC, Field, Record, RowType, Scalar, plain_type, unconstrained_type};
+use crate::body::datum::{ANY_CHAR, EXACT_NUMERIC, Field, Record, RowType, Scalar, plain_type, unconstrained_type};
 use crate::body::raise::display_text;
 use crate::dml::SourceCasts;
 use crate::plain_numeric::{PADDED_SCALE, PLAIN_NUMERIC};
-use crate::routine::operands::as_operand;
+use crate::routine::operands::{as_operand, as_scalar};
 use crate::routine::unpadded;
 use crate::statement::DeclaredType;
 use model::array::ELEMENTS_MAX;
@@ -19,6 +19,7 @@ use scalar::call::IntoValue;
 use scalar::numeric::Rounding;
 use sql_cluster::result::{ResultType, RowSet};
 use std::borrow::Cow;
+use std::sync::Arc;
 use zones::TimeZone;
 
 /// The largest scale of a NUMERIC without a precision. The product of two such values still has a type.
@@ -221,7 +222,7 @@ pub(crate) fn row_type_of_result(set: &RowSet, has_exact_numbers: bool) -> RowTy
         ResultType::Decimal { is_padded: false } if has_exact_numbers => plain_type(EXACT_NUMERIC),
         ResultType::Decimal { .. } => unconstrained_type(PLAIN_NUMERIC),
         ResultType::Integer => plain_type(ColumnType::Integer),
-        ResultType::Char { length: length @ 1.. } => plain_type(ColumnType::Char { length }),
+        ResultType::Char { length } => plain_type(ColumnType::Char { length }),
         ResultType::Enum(ty) => plain_type(ColumnType::Enum(ty)),
         ResultType::Array(ty) => plain_type(ty.unwrap_or(ColumnType::Text.array())),
         ResultType::Jsonb => plain_type(ColumnType::Jsonb),
@@ -253,13 +254,21 @@ pub(crate) fn read_row(reader: &mut Reader<'_>, ty: &RowType) -> Result<Record> 
     if reader.array_len()? != ty.len() {
         return Err(Error::internal("a row of a result has an unexpected number of values"));
     }
-    let mut values = Vec::with_capacity(ty.len());
-    for Field { ty, .. } in ty.iter() {
+    let (mut values, mut own_type) = (Vec::with_capacity(ty.len()), ty.clone());
+    for (at, Field { ty, .. }) in ty.iter().enumerate() {
         let (value, element) = (reader.value()?, ty.ty.scalar());
-        let is_spelled = element.is_temporal() || element == ColumnType::Uuid;
-        values.push(if is_spelled { value.coerce(ty.ty)? } else { unpadded(value, ty.ty) });
+        values.push(match element {
+            // Each such value has its own length.
+            _ if ty.ty == ANY_CHAR => {
+                let scalar = as_scalar(value, ANY_CHAR)?;
+                Arc::make_mut(&mut own_type)[at].ty.ty = scalar.ty;
+                scalar.value
+            }
+            _ if element.is_temporal() || element == ColumnType::Uuid => value.coerce(ty.ty)?,
+            _ => unpadded(value, ty.ty),
+        });
     }
-    Ok(Record { ty: Some(ty.clone()), values: Some(values) })
+    Ok(Record { ty: Some(own_type), values: Some(values) })
 }
 
 /// The first row of a result; a row of NULLs if it has none.
@@ -268,7 +277,11 @@ pub(crate) fn first_row(set: &RowSet, ty: &RowType) -> Result<Record> {
 }
 
 pub(crate) fn null_row(ty: &RowType) -> Record {
-    Record { ty: Some(ty.clone()), values: Some(vec![Value::Null; ty.len()]) }
+    let mut own_type = ty.clone();
+    for at in (0..ty.len()).filter(|at| ty[*at].ty.ty == ANY_CHAR) {
+        Arc::make_mut(&mut own_type)[at].ty.ty = ColumnType::Text;
+    }
+    Record { ty: Some(own_type), values: Some(vec![Value::Null; ty.len()]) }
 }
 
 /// Formats a value as PostgreSQL prints it; None for NULL.

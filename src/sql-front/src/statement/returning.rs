@@ -12,6 +12,7 @@ use sqlparser::ast::{
     SelectItemQualifiedWildcardKind, SetExpr,
 };
 use std::collections::BTreeSet;
+use std::ptr;
 
 const XMAX: &str = "xmax";
 const WILDCARD: &str = "*";
@@ -29,7 +30,7 @@ impl ExtraColumn {
     /// Finds such columns outside the subqueries of a list, for a table that the statement calls `qualifier`.
     /// Without the table's definition, only names that are written with another table count.
     pub fn find_all(items: &[SelectItem], table: Option<&Table>, qualifier: &str) -> Vec<Self> {
-        let mut finder = Finder { table, qualifier, depth: 0, parts_left: 0, found: BTreeSet::new() };
+        let mut finder = Finder { table, qualifier, depth: 0, parts: BTreeSet::new(), found: BTreeSet::new() };
         // The visitor never fails.
         items.iter().try_for_each(|item| walk::read(item, &mut finder)).unwrap_or_default();
         // A bare name finds the column that is also written with its table.
@@ -64,8 +65,8 @@ struct Finder<'a> {
     qualifier: &'a str,
     /// The number of enclosing subqueries.
     depth: usize,
-    /// The number of identifiers to come that belong to the last column.
-    parts_left: usize,
+    /// The addresses of the identifiers that are only parts of longer names.
+    parts: BTreeSet<*const Expr>,
     found: BTreeSet<ExtraColumn>,
 }
 
@@ -82,10 +83,7 @@ impl ReadingVisitor for Finder<'_> {
 
     fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
         let (relation, name) = match expr {
-            Expr::Identifier(_) if self.parts_left > 0 => {
-                self.parts_left -= 1;
-                return Ok(());
-            }
+            Expr::Identifier(_) if self.parts.remove(&ptr::from_ref(expr)) => return Ok(()),
             // In `to_json(other.*)` the wildcard is a whole row.
             Expr::Function(Function { args: FunctionArguments::List(list), .. }) if self.depth == 0 => {
                 for argument in &list.args {
@@ -98,14 +96,19 @@ impl ReadingVisitor for Finder<'_> {
                 }
                 return Ok(());
             }
-            // The parser reads `t.c[1]` as a field of `t`.
-            Expr::CompoundFieldAccess { root, access_chain } => match (&**root, access_chain.first()) {
-                (Expr::Identifier(relation), Some(AccessExpr::Dot(Expr::Identifier(name)))) => {
-                    self.parts_left = 2;
-                    (Some(fold_case(relation).text), fold_case(name).text)
-                }
-                _ => return Ok(()),
-            },
+            Expr::CompoundFieldAccess { root, access_chain } => {
+                let fields =
+                    access_chain.iter().filter_map(|it| if let AccessExpr::Dot(it) = it { Some(it) } else { None });
+                self.parts.extend(fields.map(ptr::from_ref));
+                // The parser reads `t.c[1]` as a field of `t`.
+                let (Expr::Identifier(relation), Some(AccessExpr::Dot(Expr::Identifier(name)))) =
+                    (&**root, access_chain.first())
+                else {
+                    return Ok(());
+                };
+                self.parts.insert(ptr::from_ref(&**root));
+                (Some(fold_case(relation).text), fold_case(name).text)
+            }
             Expr::Identifier(name) => (None, fold_case(name).text),
             Expr::CompoundIdentifier(names) => match &names[..] {
                 [relation, name] => (Some(fold_case(relation).text), fold_case(name).text),

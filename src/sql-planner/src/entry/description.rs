@@ -1,7 +1,7 @@
 //! Describes a query in the terms of PostgreSQL's protocol, which has OIDs for types and tables.
 
 use crate::catalog::SchemaCatalog;
-use binder::Binder;
+use binder::{Binder, written_type};
 use model::Result;
 use model::types::TypeSpelling;
 use model::user_type::UserType;
@@ -9,7 +9,8 @@ use postgres::oids;
 use postgres::types::{Field, NO_MODIFIER};
 use scalar::{Base, Modifier, Type};
 use sql_cluster::Schema;
-use sqlparser::ast::Query;
+use sql_engine::planning::MergedTypes;
+use sqlparser::ast::{DataType, Query};
 
 /// PostgreSQL adds the size of a value's header to the modifiers of strings and numbers.
 const HEADER_BYTES: i32 = 4;
@@ -38,6 +39,24 @@ pub fn describe(catalog: &SchemaCatalog<'_>, query: &Query, parameters: &mut [Ba
         }
     });
     Ok(fields.collect())
+}
+
+/// See `Planner::record_types`.
+pub fn record_types(catalog: &SchemaCatalog<'_>, query: &Query) -> Result<Vec<Option<DataType>>> {
+    let has_records = |ty: &&Type| matches!(ty.element().unwrap_or(ty), Type::Record(_));
+    let columns = Binder::new(catalog, catalog.style, Vec::new()).describe(query)?.columns;
+    Ok(columns.iter().map(|column| Some(&column.field.ty).filter(has_records).and_then(written_type)).collect())
+}
+
+/// See `MergedTypes`.
+pub fn merged_types(catalog: &SchemaCatalog<'_>, query: &Query) -> Result<MergedTypes> {
+    let merged = Binder::new(catalog, catalog.style, Vec::new()).describe(query)?.merged;
+    let converted = merged.iter().filter(|(_, is_converted)| *is_converted).map(|(field, _)| {
+        let is_only_type = merged.iter().all(|(other, _)| other.name != field.name || other.ty.is_same(&field.ty));
+        let has_column_type = field.ty.column_type().is_some();
+        (field.name.clone(), written_type(&field.ty).filter(|_| is_only_type && has_column_type))
+    });
+    Ok(converted.collect())
 }
 
 /// The port has no binary format for records, and a table's row has no OID that clients could look up.

@@ -297,7 +297,7 @@ impl Round {
 }
 
 /// Builds a plan that reads from memory the first `width` columns of a plan that has run, and the added ones.
-pub(super) fn stored_rows(
+pub fn stored_rows(
     name: &str,
     planned: &DFSchema,
     width: usize,

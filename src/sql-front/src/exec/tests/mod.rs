@@ -77,6 +77,10 @@ impl QueryEngine for MockEngine {
         Err(unsupported("the engine is a mock"))
     }
 
+    fn record_types(&self, _: &dyn Schema, _: &Query) -> Result<Vec<Option<sqlparser::ast::DataType>>> {
+        Ok(Vec::new())
+    }
+
     fn describe(
         &self,
         _: &dyn Schema,

@@ -8,7 +8,7 @@ use crate::parse::tokens::identity_options::moved_sequence_name;
 use crate::program::literals::{Place, with_fixed_times};
 use crate::program::times::with_now_for_clock;
 use crate::program::user_calls::{inlined_form, postponed, written_form};
-use crate::program::{AllowedSteps, ExprContext, Scope, TypeClass, compile_for_column, is_assignable};
+use crate::program::{AllowedSteps, ExprContext, Scope, TypeClass, compile_for_column, is_assignable, type_class_of};
 use crate::statement::{ColumnDraft, DeclaredType, DefaultDraft, ForeignKeyDraft};
 use postgres::local_time::convert_for_assignment;
 use sql_syntax::collation::check_collation;
@@ -18,6 +18,7 @@ use sql_syntax::position::error_at;
 use sql_syntax::printing::to_sql;
 use sql_syntax::time_zone::defer_instant_literal;
 
+use model::numeric::Numeric;
 use model::program::EvalContext;
 use model::sequence::CACHE_DEFAULT;
 use model::table::ROW_ID;
@@ -93,8 +94,9 @@ pub(crate) fn column_draft(source: &StatementParser, definition: &ColumnDef) -> 
                 let expr = with_fixed_times(&resolve_calls(source, expr)?, place, source.rules)?;
                 let default = compile_or_postpone_default(&expr, ty, AllowedSteps::Sql(source.rules))
                     .and_then(|default| default.rounded(draft.spelling));
-                draft.default = Some(default.map_err(in_column)?);
-                draft.default_text = text_of_computation(&expr)?;
+                let default = default.map_err(in_column)?;
+                draft.default_text = default.text(&expr, ty)?;
+                draft.default = Some(default);
             }
             ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
                 check_no_default(source, &draft)?;
@@ -243,17 +245,35 @@ fn time_in_other_form(literal: &Expr, ty: ColumnType) -> Option<Value> {
     value.coerce(ty).ok()
 }
 
-/// The SQL text of a default that is more than a constant with casts, which the catalog shows in place of its value.
-pub(crate) fn text_of_computation(default: &Expr) -> Result<Option<String>> {
-    let mut core = default;
-    while let Expr::Nested(inner) | Expr::Cast { expr: inner, .. } = core {
-        core = inner;
+/// The digits that the catalog shows of a number in a column of this type; None for any other value.
+pub(crate) fn stored_number(value: &Value, ty: ColumnType) -> Option<Numeric> {
+    match (value, ty) {
+        (Value::Double(float), ColumnType::Real) => (*float as f32).to_string().parse().ok(),
+        (Value::Decimal(number), ColumnType::Decimal { .. }) => Some(number.normalized().into()),
+        _ if type_class_of(ty) == TypeClass::Number => value.to_string().parse().ok(),
+        _ => None,
     }
-    let is_computed = matches!(core, Expr::BinaryOp { .. } | Expr::Function(_) | Expr::Case { .. });
-    is_computed.then(|| to_sql(default.clone())).transpose()
 }
 
 impl DefaultDraft {
+    /// The SQL text of a constant default whose value does not show it: a computation, or a number that its column has
+    /// rounded. The catalog shows that text, and a change of the column's type reads it again.
+    pub(crate) fn text(&self, written: &Expr, ty: ColumnType) -> Result<Option<String>> {
+        let Self::Constant(value) = self else { return Ok(None) };
+        let mut core = written;
+        while let Expr::Nested(inner) | Expr::Cast { expr: inner, .. } = core {
+            core = inner;
+        }
+        let is_computed = matches!(core, Expr::BinaryOp { .. } | Expr::Function(_) | Expr::Case { .. });
+        let literal = constant_value(core).and_then(Result::ok);
+        let keeps_scale = matches!((&literal, ty), (Some(Value::Decimal(_)), ColumnType::Decimal { .. }));
+        let exact = literal.and_then(|number| number.to_string().parse::<Numeric>().ok());
+        let is_rounded = exact
+            .zip(stored_number(value, ty))
+            .is_some_and(|(exact, stored)| exact != stored || keeps_scale && exact.to_string() != stored.to_string());
+        (is_computed || is_rounded).then(|| to_sql(written.clone())).transpose()
+    }
+
     /// Rounds a constant to the precision of its column. A computed value is rounded when it is written.
     ///
     /// Errors: `ValueOutOfRange`.

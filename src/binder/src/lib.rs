@@ -142,8 +142,7 @@ pub struct Binder<'a> {
     references: Vec<Reference>,
     /// The columns of USING that are casts of another column, with that one and the cast.
     merged_casts: BTreeMap<ColumnId, (ColumnId, Expr)>,
-    /// The names and the types of all columns of USING, and whether the two sides of each have different types.
-    merged_types: Vec<(Field, bool)>,
+    converted_columns: Vec<queries::ConvertedColumn<'a>>,
     depth: usize,
     nodes: usize,
 }
@@ -170,7 +169,7 @@ impl<'a> Binder<'a> {
             outer_levels: Vec::new(),
             references: Vec::new(),
             merged_casts: BTreeMap::new(),
-            merged_types: Vec::new(),
+            converted_columns: Vec::new(),
             depth: 0,
             nodes: 0,
         }

@@ -9,12 +9,18 @@ use sql_cluster::Schema;
 use sql_cluster::result::ResultColumn;
 use sql_syntax::parameter::Parameters;
 use sqlparser::ast::{DataType, Query};
+use sqlparser::tokenizer::Span;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The names of the columns of USING whose sides have different types, each with the type of the merged column. That is
-/// None if it differs between the joins of the query.
-pub type MergedTypes = BTreeMap<String, Option<DataType>>;
+/// The value of a column of USING whose two sides have different types.
+pub struct MergedColumn {
+    pub is_right: bool,
+    pub cast: Option<DataType>,
+}
+
+/// By the place of the right side of a join, and the name of the column.
+pub type MergedColumns = BTreeMap<(Span, String), MergedColumn>;
 
 /// Builds plans in place of `resolve`, `rewrite`, DataFusion's SQL planner, the passes on types and `lowering`.
 pub trait Planner: Send + Sync {
@@ -49,7 +55,7 @@ pub trait Planner: Send + Sync {
     fn record_types(&self, schema: &dyn Schema, query: &Query) -> Result<Vec<Option<DataType>>>;
 
     /// Errors: name and type errors.
-    fn merged_types(&self, schema: &dyn Schema, query: &Query) -> Result<MergedTypes>;
+    fn merged_columns(&self, schema: &dyn Schema, query: &Query) -> Result<MergedColumns>;
 
     /// See `Engine::lower_query`.
     fn lower_query(

@@ -228,7 +228,7 @@ impl Session {
     pub fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<Output>> {
         let is_of_user = |name: &str| schema.routines_named(name).iter().any(|routine| routine.aggregate.is_some());
         // The caller reports the errors of a query, which may be only a part of a statement.
-        let merged = self.planner_for(schema).and_then(|planner| planner.merged_types(schema, query).ok());
+        let merged = self.planner_for(schema).and_then(|planner| planner.merged_columns(schema, query).ok());
         resolve(query, schema, &|name| self.is_aggregate(name) || is_of_user(name), merged.unwrap_or_default(), false)
     }
 

@@ -16,7 +16,7 @@ use postgres::types::{Field, Type};
 use postgres::values::Style;
 use sql_cluster::Schema;
 use sql_cluster::result::ResultColumn;
-use sql_engine::planning::{MergedTypes, Planner};
+use sql_engine::planning::{MergedColumns, Planner};
 use sql_functions::limits::value_size::check_column_limit;
 use sql_syntax::parameter::Parameters;
 use sqlparser::ast::{DataType, Query};
@@ -105,9 +105,9 @@ impl Planner for BinderPlanner {
         description::record_types(&SchemaCatalog::new(schema, &style), query)
     }
 
-    fn merged_types(&self, schema: &dyn Schema, query: &Query) -> Result<MergedTypes> {
+    fn merged_columns(&self, schema: &dyn Schema, query: &Query) -> Result<MergedColumns> {
         let style = self.style_with_time(schema)?;
-        description::merged_types(&SchemaCatalog::new(schema, &style), query)
+        description::merged_columns(&SchemaCatalog::new(schema, &style), query)
     }
 
     fn lower_query(

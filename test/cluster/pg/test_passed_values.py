@@ -32,9 +32,9 @@ def test_a_record_stays_one(pair):
     assert_same(pair, [text.format(record="t", use=use) for text, use in itertools.product(PASSAGES, fields)])
 
 
-def test_a_column_of_using_in_a_view_has_the_common_type(pair):
+def test_a_column_of_using_in_a_view_has_the_common_type(pair, pg_cluster):
     execute_in_both(pair, TABLES + ";\nCREATE FUNCTION one() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 1; END'")
-    pairs = [("int", "bigint"), ("numeric(5,2)", "float8"), ("numeric(5,2)", "int"), ("varchar(3)", "text")]
+    pairs = [("int", "bigint"), ("numeric(5,2)", "float8"), ("real", "int"), ("int", "numeric(3,1)")]
     joins = ["JOIN {} USING (id)", "LEFT JOIN {} USING (id)", "NATURAL RIGHT JOIN {}", "FULL JOIN {} USING (id)"]
     pairs += [types[::-1] for types in pairs]
     for number, ((left, right), join) in enumerate(itertools.product(pairs, joins)):
@@ -42,14 +42,32 @@ def test_a_column_of_using_in_a_view_has_the_common_type(pair):
         # The second join merges a column of the same name and of another type.
         other = "(SELECT max(id) / 4 FROM u JOIN (SELECT 2.0 AS id) z USING (id))" if number % 3 else "one()"
         execute_in_both(pair, f"CREATE VIEW v{number} AS SELECT id, pg_typeof(id)::text, {other} AS o FROM {joined}")
-        assert_same(pair, [f"SELECT * FROM v{number} ORDER BY 1"])
+        execute_in_both(pair, f"CREATE VIEW w{number} AS SELECT id FROM {joined}")
+        shown = f"SELECT atttypid FROM pg_attribute WHERE attrelid = 'w{number}'::regclass"
+        assert_same(pair, [f"SELECT * FROM v{number} ORDER BY 1", shown])
+        assert pg_cluster[0].sql(f"SELECT count(id) FROM compared.w{number}") == [[2]]
+
+
+def test_a_key_of_using_stays_one_beside_a_converted_column(pair):
+    execute_in_both(
+        pair,
+        f"""{TABLES};
+        CREATE TABLE wide (id bigint PRIMARY KEY, z text DEFAULT 'z');
+        INSERT INTO wide VALUES (1);
+        CREATE VIEW a AS WITH w AS (SELECT id, s, count(*) FROM t JOIN u USING (id) GROUP BY id)
+            SELECT * FROM w JOIN wide USING (id);
+        CREATE VIEW b AS SELECT id, z, count(*) FROM wide JOIN t USING (id)
+            WHERE EXISTS (SELECT 1 FROM t JOIN u USING (id)) GROUP BY id""",
+    )
+    assert_same(pair, ["TABLE a", "TABLE b"])
 
 
 def test_a_default_is_converted_from_the_number_that_was_written(pair):
     types = ["int", "numeric(5,1)", "numeric(8,3)", "real", "float8", "numeric"]
-    defaults = ["1.256", "0.1", "-3.14159265", "1 / 4.0 + 1", "7"]
-    for old in types[:4]:
-        cases = list(enumerate(itertools.product(defaults, types)))
+    defaults = ["1.256", "0.1", "-3.14159265", "1 / 4.0 + 1", "7", "2.5", "1.50", "0.1::real", "'1.5'::numeric"]
+    for old in types[:5]:
+        quoted = [("'0.1'", "float8"), ("'1.256'", "numeric")] if old != "int" else []
+        cases = list(enumerate([*itertools.product(defaults, types), *quoted, ("1.256", "text")]))
         columns = ", ".join(f"c{at} {old} DEFAULT {default}" for at, (default, _) in cases)
         changes = ", ".join(f"ALTER c{at} TYPE {new}" for at, (_, new) in cases)
         execute_in_both(pair, f"DROP TABLE IF EXISTS d;\nCREATE TABLE d (id int PRIMARY KEY, {columns})")
@@ -62,11 +80,14 @@ def test_a_default_is_converted_from_the_number_that_was_written(pair):
 
 def test_a_char_without_a_length_loses_its_padding_in_a_variable(pair):
     execute_in_both(pair, TABLES)
-    body = """DECLARE v text; r record; all_rows text := ''; BEGIN
+    body = """DECLARE v text; r record; all_rows text := '';
+        all_codes CURSOR FOR SELECT coalesce(c, 'y '::char(2)) AS c FROM t ORDER BY id; BEGIN
         SELECT coalesce(c, 'y '::char(2)) INTO v FROM t WHERE id = k;
         FOR r IN SELECT coalesce(c, 'y '::char(2)) AS c FROM t ORDER BY id LOOP
             all_rows := all_rows || r.c || concat(r.c, '|') || (r.c = 'y'); END LOOP;
         SELECT coalesce(c, 'y '::char(2)) AS c INTO r FROM t WHERE id = k;
+        r.c := r.c || 'longer  ';
+        FOR o IN all_codes LOOP all_rows := all_rows || o.c || concat(o.c, '|'); END LOOP;
         RETURN concat(v, '|', all_rows, to_json(r), r.c || '.'); END"""
     for session in pair:
         session.execute(f"CREATE FUNCTION f(k int) RETURNS text LANGUAGE plpgsql AS $$ {body} $$")
@@ -100,6 +121,8 @@ def test_a_row_reads_the_setting_that_the_row_before_it_has_set(pair):
             f"SELECT current_setting('app.sum'), {added}, current_setting('app.sum') {series}",
             f"SELECT i {series} WHERE {added}::int % 2 = 0",
             f"SELECT {added} {series} WHERE i < 0",
+            f"SELECT i, {added} {series} ORDER BY i DESC",
+            f"SELECT set_config('app.other', current_setting('app.sum') || i, false) {series}",
             f"SELECT max(s::int) FROM (SELECT CASE WHEN i > 2 THEN {added} END AS s {series}) q",
             "SELECT set_config('app.sum', '7', false), current_setting('app.sum')",
         ],

@@ -117,11 +117,29 @@ def test_times_and_random_values(filled):
     assert all(itertools.chain(*are_current))
 
 
-def test_a_row_that_needs_the_interpreter_takes_one_number(pair):
-    execute_in_both(pair, "CREATE TABLE t (id serial PRIMARY KEY, n int);\nCREATE TABLE log (id int, note text)")
-    create_trigger(pair, "IF NEW.n < 0 THEN INSERT INTO log VALUES (NEW.id, TG_OP); END IF")
-    writes = [f"INSERT INTO t {rows} RETURNING id" for rows in ("(n) VALUES (-1)", "VALUES (DEFAULT, -1)")]
-    assert_same(pair, writes * 2 + STATE)
+def test_a_write_that_starts_again_takes_each_number_once(pair):
+    execute_in_both(
+        pair,
+        """CREATE TABLE t (id serial PRIMARY KEY, n int NOT NULL, code int UNIQUE, other serial);
+        CREATE TABLE log (id int, note text)""",
+    )
+    bodies = [
+        "IF NEW.n < 0 THEN INSERT INTO log VALUES (NEW.id, TG_OP); END IF",
+        "IF NEW.n * NEW.n THEN NEW.n := 2; END IF",
+        "NEW.n := length(repeat('a', 20000000 + NEW.n))",
+        "NEW.n := 100 / coalesce(NEW.n, 1)",
+    ]
+    sources = [
+        "(n) VALUES (-1)",
+        "(n) VALUES (0)",
+        "VALUES (DEFAULT, 1), (DEFAULT, -1)",
+        "(id, n) VALUES (nextval('t_id_seq'), -1)",
+        "(n, code) VALUES (1, 1) ON CONFLICT (code) DO UPDATE SET n = NULL",
+    ]
+    for body in bodies:
+        create_trigger(pair, body)
+        writes = [f"INSERT INTO t {source} RETURNING id, other" for source in sources]
+        assert_same(pair, [*writes, "SELECT currval('t_id_seq')", *STATE])
 
 
 def test_assigned_columns_meet_their_constraints(pair):

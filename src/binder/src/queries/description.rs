@@ -10,8 +10,16 @@ pub struct QueryDescription {
     /// `Type::UNKNOWN` for a parameter to which the query gives no type.
     pub parameters: Vec<Type>,
     pub columns: Vec<DescribedColumn>,
-    /// The columns that USING and NATURAL merge, and whether the two sides of each have different types.
-    pub merged: Vec<(Field, bool)>,
+}
+
+/// A column of USING or NATURAL whose two sides have different types, and which takes its value from one of them.
+pub struct ConvertedColumn<'a> {
+    /// The right side of its join.
+    pub joined: &'a ast::TableFactor,
+    pub name: String,
+    pub is_right: bool,
+    /// The common type, unless the value has it already.
+    pub cast: Option<Type>,
 }
 
 pub struct DescribedColumn {
@@ -30,7 +38,12 @@ impl<'a> Binder<'a> {
         let columns = columns
             .map(|(field, output)| DescribedColumn { field, origin: self.origin(&query, &output.value) })
             .collect();
-        Ok(QueryDescription { parameters: self.parameters, columns, merged: self.merged_types })
+        Ok(QueryDescription { parameters: self.parameters, columns })
+    }
+
+    /// Errors: as `bind_query`.
+    pub fn converted_columns(mut self, query: &'a ast::Query) -> Result<Vec<ConvertedColumn<'a>>> {
+        self.query_or_write(query).map(|_| self.converted_columns)
     }
 
     /// Follows an output through subqueries in FROM and WITH queries.

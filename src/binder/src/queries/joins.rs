@@ -1,12 +1,13 @@
 //! Joins. With USING or NATURAL, each pair of columns becomes one, and these come first in `*`.
 
+use super::description::ConvertedColumn;
 use super::from::check_distinct_names;
 use crate::Binder;
 use crate::errors::{invalid, malformed, refuse_present, unsupported};
 use crate::relation::{Computed, JoinKind, Query, Relation, Step, Subquery, SubqueryKind};
 use crate::scope::{Clause, FromItem, NamedColumn, exposed_columns, find_column, folded, idents, no_such_column};
 use model::{Result, sqlstate};
-use scalar::{Expr, Field, Operation, Type};
+use scalar::{Expr, Operation, Type};
 use sqlparser::ast::{self, JoinConstraint, JoinOperator};
 use std::collections::BTreeSet;
 
@@ -90,7 +91,7 @@ impl<'a> Binder<'a> {
 
         let sides = [&items[..left_count], &items[left_count..]].map(|side| exposed_columns(side).cloned().collect());
         let names = shared_names(constraint, &sides)?;
-        let Merged { mut columns, conditions, computed } = self.merge_columns(&names, &sides, kind)?;
+        let Merged { mut columns, conditions, computed } = self.merge_columns(&names, &sides, kind, join)?;
         let condition = match constraint {
             JoinConstraint::On(condition) => Some(self.seeing(&mut items, |binder| {
                 binder.in_clause(Clause::Plain("JOIN conditions"), |binder| binder.condition(condition, "ON"))
@@ -146,7 +147,13 @@ impl<'a> Binder<'a> {
         Ok(Box::new(side.then(Step::Mark(mark))))
     }
 
-    fn merge_columns(&mut self, names: &[String], sides: &[Vec<NamedColumn>; 2], kind: JoinKind) -> Result<Merged> {
+    fn merge_columns(
+        &mut self,
+        names: &[String],
+        sides: &[Vec<NamedColumn>; 2],
+        kind: JoinKind,
+        join: &'a ast::Join,
+    ) -> Result<Merged> {
         let mut merged = Merged::default();
         for name in names {
             let mut column = |side: &[NamedColumn]| -> Result<Expr> {
@@ -157,15 +164,24 @@ impl<'a> Binder<'a> {
             let pair = [column(&sides[0])?, column(&sides[1])?];
             let [mut left, mut right] = pair.clone();
             let ty = self.unify([&mut left, &mut right], "USING")?;
-            let field = Field { name: name.clone(), ty: ty.clone() };
-            self.merged_types.push((field, !pair[0].ty.is_same(&pair[1].ty)));
+            let own_types = pair.each_ref().map(|side| side.ty.clone());
             merged.conditions.push(self.operator("=", pair)?);
             let is_unchanged = |side: &Expr| side.operands.is_empty() && side.ty == ty;
+            let is_right =
+                kind == JoinKind::Right || kind == JoinKind::Inner && !is_unchanged(&left) && is_unchanged(&right);
+            if !own_types[0].is_same(&own_types[1]) && kind != JoinKind::Full {
+                let cast = Some(ty.clone()).filter(|ty| !own_types[usize::from(is_right)].is_same(ty));
+                self.converted_columns.push(ConvertedColumn {
+                    joined: &join.relation,
+                    name: name.clone(),
+                    is_right,
+                    cast,
+                });
+            }
             let value = match kind {
-                JoinKind::Inner if !is_unchanged(&left) && is_unchanged(&right) => right,
-                JoinKind::Inner | JoinKind::Left => left,
-                JoinKind::Right => right,
                 JoinKind::Full => Expr::new(Operation::Coalesce, [left, right], ty),
+                _ if is_right => right,
+                _ => left,
             };
             let id = if let Operation::Column(id) = value.operation {
                 id

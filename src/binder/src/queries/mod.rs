@@ -13,6 +13,7 @@ mod table_functions;
 mod views;
 mod with;
 
+pub use description::ConvertedColumn;
 pub use from::{NamedFactor, check_distinct_names};
 pub use locking::Lockable;
 pub use select::expand;

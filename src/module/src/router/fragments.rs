@@ -168,6 +168,10 @@ impl Host for StatementHost<'_> {
         sequences::next_values(sequence, count, Some(self.statement), self.client, self.options.write_deadline)
     }
 
+    fn give_back_sequence_values(&self, sequence: &Sequence, numbers: Vec<i64>) {
+        sequences::give_back(sequence, numbers, self.statement);
+    }
+
     fn random(&self) -> Result<[u8; 16]> {
         random::bytes()
     }

@@ -84,6 +84,31 @@ pub fn next_values(
             (!it.transactions.blocks_writer(None, target)).then_some(())
         })?,
     }
+    let spare = statement.map(|it| it.take_spare_numbers(sequence.id, epoch_of(sequence), count));
+    let Some(mut numbers) = spare.filter(|spare| !spare.is_empty()) else {
+        return new_values(sequence, count, client, deadline);
+    };
+    if numbers.len() < count {
+        numbers.extend(new_values(sequence, count - numbers.len(), client, deadline)?);
+    }
+    Ok(numbers)
+}
+
+/// Lets the statement take these numbers again, which it has not used.
+pub fn give_back(sequence: &Sequence, numbers: Vec<i64>, statement: &StatementScope) {
+    statement.keep_spare_numbers(sequence.id, epoch_of(sequence), numbers);
+}
+
+fn epoch_of(sequence: &Sequence) -> Option<u64> {
+    node::get().ok()?.state().running_sequence(sequence.id).map(|running| running.epoch)
+}
+
+fn new_values(
+    sequence: &Sequence,
+    count: usize,
+    client: Option<&ClientSession>,
+    deadline: Deadline,
+) -> Result<Vec<i64>> {
     let is_uncached = sequence.cache == 1 && node::get()?.state().format >= FORMAT_17;
     if (sequence.is_ordered || is_uncached) && count > 0 {
         let numbers = ordered_sequences::next_values(sequence, count, deadline)?;

@@ -127,14 +127,32 @@ pub fn node_has_calls(node: &LogicalPlan) -> bool {
     node.expressions().iter().any(has_calls)
 }
 
-/// Whether a select list or a condition both sets and reads run-time parameters, so that a row may need the calls of
-/// the row before it.
-pub fn sets_and_reads_settings(node: &LogicalPlan) -> bool {
-    let calls = |is_wanted: CallTest| matches!(called(node, is_wanted), Ok(Some(_)));
-    matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Filter(_))
-        && node.inputs().iter().any(|input| input.max_rows().is_none_or(|count| count > 1))
-        && calls(|call| effect_of(call.name()) == Some(Effect::SetConfig))
-        && calls(|call| effect_of(call.name()) == Some(Effect::ReadSetting))
+pub fn is_set_config(call: &ScalarFunction) -> bool {
+    effect_of(call.name()) == Some(Effect::SetConfig)
+}
+
+/// Whether a select list or a condition may read a run-time parameter that it has set for an earlier row.
+pub fn sets_and_reads_setting(node: &LogicalPlan) -> DfResult<bool> {
+    let has_rows = |input: &&LogicalPlan| input.max_rows().is_none_or(|count| count > 1);
+    if !matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Filter(_)) || !node.inputs().iter().any(has_rows) {
+        return Ok(false);
+    }
+    // None stands for a computed name.
+    let (mut set, mut read) = (Vec::new(), Vec::new());
+    node.apply_exprs(&mut |expr| {
+        expr.apply(&mut |part| {
+            if let Expr::ScalarFunction(call) = part {
+                let name = || Some(call.args.first()?.as_literal()?.try_as_str()??.to_lowercase());
+                match effect_of(call.name()) {
+                    Some(Effect::SetConfig) => set.push(name()),
+                    Some(Effect::ReadSetting) => read.push(name()),
+                    _ => {}
+                }
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })
+    })?;
+    Ok(set.iter().any(|set| read.iter().any(|read| set.is_none() || read.is_none() || set == read)))
 }
 
 /// Returns the columns that an expression reads, also through its subqueries.

@@ -15,8 +15,8 @@ use crate::plan::server_calls::subqueries::{
     NumberedRows, is_unconditional_filter, replace_subqueries, subqueries_with_calls,
 };
 use crate::plan::server_calls::{
-    LimitAbove, check_not_recursive, is_interpreted, is_notify, is_server_call, may_write, node_has_calls, plan_calls,
-    sets_and_reads_settings, visible_columns, with_columns, with_inputs,
+    LimitAbove, check_not_recursive, is_interpreted, is_notify, is_server_call, is_set_config, may_write,
+    node_has_calls, plan_calls, sets_and_reads_setting, visible_columns, with_columns, with_inputs,
 };
 use crate::plan::unnest::lateral_subquery_of;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -85,7 +85,10 @@ impl CallMaker<'_> {
             }
             // The numbers of `nextval` follow ORDER BY.
             if plan_calls(&plan, |call| {
-                is_interpreted(call) || is_notify(call) || call.name() == SequenceFunction::Next.name()
+                is_interpreted(call)
+                    || is_notify(call)
+                    || is_set_config(call)
+                    || call.name() == SequenceFunction::Next.name()
             }) {
                 plan = place_calls(plan).map_err(from_datafusion_error)?;
             }
@@ -168,7 +171,7 @@ impl CallMaker<'_> {
             return Ok(node);
         }
         let mut sites = Vec::new();
-        let node = match sets_and_reads_settings(&node) {
+        let node = match sets_and_reads_setting(&node).map_err(from_datafusion_error)? {
             true => self.make_row_by_row(node, limit, &mut sites).await?,
             false => self.make_rounds(node, limit, &mut sites).await?,
         };

@@ -1,6 +1,6 @@
 //! Resolves FROM: finds the tables and columns that a query can see, and rewrites USING and NATURAL joins with ON.
 
-use crate::planner::MergedTypes;
+use crate::planner::MergedColumn;
 use crate::resolve::Resolver;
 use crate::resolve::order::sort_columns_of;
 use crate::resolve::outputs::{Output, OutputNaming};
@@ -14,11 +14,11 @@ use sql_syntax::balance::balance;
 use sql_syntax::fold_case;
 use sql_syntax::parts::{alias, column, derived_table, lateral_table_if, quoted, select, without_joins};
 use sql_syntax::position::locate_at_name;
-use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    BinaryOperator, CaseWhen, CastKind, DataType, Expr, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart,
-    Query, SelectItem, TableAlias, TableFactor, TableWithJoins,
+    BinaryOperator, CastKind, Expr, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart, Query, SelectItem,
+    Spanned, TableAlias, TableFactor, TableWithJoins,
 };
+use sqlparser::tokenizer::Span;
 use std::sync::Arc;
 
 /// The marker column that shows whether a relation contributed a row to a join.
@@ -65,8 +65,9 @@ impl Resolver<'_> {
         let mut left = self.factor(&mut tables.relation, before)?;
         for join in &mut tables.joins {
             before.push(left);
+            let place = (!self.merged_columns.is_empty()).then(|| join.relation.span());
             let right = self.factor(&mut join.relation, before)?;
-            left = self.join(before.pop().unwrap_or_default(), right, join)?;
+            left = self.join(before.pop().unwrap_or_default(), right, join, place)?;
         }
         Ok(left)
     }
@@ -235,7 +236,7 @@ impl Resolver<'_> {
         with_name_hint(error, name, known.iter().map(String::as_str))
     }
 
-    fn join(&mut self, left: Scope, right: Scope, join: &mut Join) -> Result<Scope> {
+    fn join(&mut self, left: Scope, right: Scope, join: &mut Join, place: Option<Span>) -> Result<Scope> {
         use JoinOperator as J;
         let (supplier, shows, constraint) = match &mut join.join_operator {
             J::Join(on) | J::Inner(on) | J::Left(on) | J::LeftOuter(on) => (Side::Left, Side::Either, on),
@@ -266,7 +267,8 @@ impl Resolver<'_> {
             let both = self.levels.pop().and_then(|mut level| level.scopes.pop()).unwrap_or_default();
             return Ok(one_side(both, sides, shows));
         }
-        let (common, condition) = common_columns(&left, &right, &names, supplier, &self.merged_types)?;
+        let merged = |name: &String| self.merged_columns.get(&(place?, name.clone()));
+        let (common, condition) = common_columns(&left, &right, &names, supplier, merged)?;
         *constraint = JoinConstraint::On(condition);
         let sides = [left.columns.len(), left.relations.len()];
         let mut both = one_side(left.merge(right)?, sides, shows);
@@ -322,12 +324,12 @@ fn common_names(left: &Scope, right: &Scope) -> Result<Vec<String>> {
 /// Returns the common columns of two sides, and the condition that they are equal.
 ///
 /// Errors: `NoSuchColumn`; `InvalidStatement` for a name that is ambiguous on one side.
-fn common_columns(
+fn common_columns<'m>(
     left: &Scope,
     right: &Scope,
     names: &[String],
     supplier: Side,
-    merged_types: &MergedTypes,
+    merged: impl Fn(&String) -> Option<&'m MergedColumn>,
 ) -> Result<(Vec<Column>, Expr)> {
     let of = |side: &Scope, name: &String| match side.unique_column(name)? {
         Some(column) => Ok(column.expr.clone()),
@@ -345,27 +347,17 @@ fn common_columns(
             Some(before) => binary(before, BinaryOperator::And, equal),
             None => equal,
         });
-        let cast = |it, ty: &DataType| Expr::Cast {
-            kind: CastKind::Cast,
-            expr: Box::new(it),
-            data_type: ty.clone(),
-            array: false,
-            format: None,
+        let merged = merged(name);
+        let value = match supplier {
+            Side::Either => call("coalesce", vec![l, r]),
+            _ if supplier == Side::Right || merged.is_some_and(|it| it.is_right) => r,
+            _ => l,
         };
-        let expr = match (supplier, merged_types.get(name)) {
-            (Side::Either, _) | (Side::Left, Some(None)) => call("coalesce", vec![l, r]),
-            // As in the join, the type of the left side comes first: CASE begins with that of its ELSE.
-            (Side::Right, Some(None)) => Expr::Case {
-                case_token: AttachedToken::empty(),
-                end_token: AttachedToken::empty(),
-                operand: None,
-                conditions: vec![CaseWhen { condition: boolean(true), result: r }],
-                else_result: Some(Box::new(l)),
-            },
-            (Side::Left, Some(Some(ty))) => cast(l, ty),
-            (Side::Right, Some(Some(ty))) => cast(r, ty),
-            (Side::Left, None) => l,
-            (Side::Right, None) => r,
+        let expr = match merged.and_then(|it| it.cast.clone()) {
+            Some(data_type) => {
+                Expr::Cast { kind: CastKind::Cast, expr: Box::new(value), data_type, array: false, format: None }
+            }
+            None => value,
         };
         common.push(Column { name: name.clone(), expr });
     }

@@ -46,7 +46,7 @@ mod whole_rows;
 mod windows;
 mod with;
 
-use crate::planner::MergedTypes;
+use crate::planner::MergedColumns;
 use crate::rewrite::ExprCopyBudget;
 use model::{Code, Error, Result};
 pub use outputs::Output;
@@ -66,11 +66,11 @@ pub fn resolve(
     query: &mut Query,
     schema: &dyn Schema,
     is_aggregate: &dyn Fn(&str) -> bool,
-    merged_types: MergedTypes,
+    merged_columns: MergedColumns,
     uses_key_columns: bool,
 ) -> Result<Vec<Output>> {
     let mut resolver = Resolver {
-        merged_types,
+        merged_columns,
         uses_key_columns,
         schema,
         is_aggregate,
@@ -95,7 +95,7 @@ pub fn resolve(
 struct Resolver<'a> {
     schema: &'a dyn Schema,
     is_aggregate: &'a dyn Fn(&str) -> bool,
-    merged_types: MergedTypes,
+    merged_columns: MergedColumns,
     uses_key_columns: bool,
     /// The visible scopes, from the outermost query inwards.
     levels: Vec<QueryLevel>,

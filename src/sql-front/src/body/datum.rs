@@ -39,6 +39,14 @@ pub type RowType = Arc<[Field]>;
 pub struct Field {
     pub name: String,
     pub ty: DeclaredType,
+    /// Whether it is a CHAR without a length, which is held as a text with its padding.
+    pub is_any_char: bool,
+}
+
+impl Field {
+    pub fn new(name: String, ty: DeclaredType) -> Self {
+        Self { name, ty, is_any_char: false }
+    }
 }
 
 /// A type without a domain or a rounding of times.
@@ -62,7 +70,7 @@ pub fn row_type_of(table: &Table) -> RowType {
     let field = |at: usize| {
         let column = &table.columns[at];
         let ty = DeclaredType { ty: column.ty, spelling: column.spelling, domain: column.domain.clone() };
-        Field { name: column.name.clone(), ty }
+        Field::new(column.name.clone(), ty)
     };
     table.visible_positions().map(field).collect()
 }
@@ -83,6 +91,13 @@ impl Scalar {
     pub fn literal(value: Value) -> Self {
         let ty = literal_type(&value);
         Self::new(value, ty)
+    }
+
+    /// A CHAR that has the length of its text.
+    pub fn padded(text: &str) -> Self {
+        let length = text.chars().count() as u32;
+        let ty = if length == 0 { ColumnType::Text } else { ColumnType::Char { length } };
+        Self { value: Value::Text(text.trim_end_matches(' ').to_owned()), ty }
     }
 
     pub fn text(text: impl Into<String>) -> Self {
@@ -140,7 +155,10 @@ impl Record {
     /// A copy of a field; NULL if there is none at this position.
     pub fn field(&self, at: usize) -> Scalar {
         let value = self.values.as_ref().and_then(|values| values.get(at)).cloned().unwrap_or(Value::Null);
-        Scalar::new(value, self.fields().get(at).map_or(ColumnType::Text, |field| field.ty.ty))
+        match (value, self.fields().get(at)) {
+            (Value::Text(text), Some(field)) if field.is_any_char => Scalar::padded(&text),
+            (value, field) => Scalar::new(value, field.map_or(ColumnType::Text, |field| field.ty.ty)),
+        }
     }
 
     /// The fields of the record in the variable `name`.

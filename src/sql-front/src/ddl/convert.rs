@@ -172,11 +172,10 @@ fn original_columns(table: &Table, original: &Table) -> Vec<ScopeColumn> {
 /// Converts a numeric default from the number that was written, which the old type may have rounded.
 fn default_from_its_digits(column: &Column, ty: ColumnType, form: AllowedSteps) -> Option<Alteration> {
     let loses_padding = matches!(column.ty, ColumnType::Decimal { .. }) && ty == ColumnType::NUMERIC;
-    let is_inexact = column.default_text.is_some() || column.ty == ColumnType::Real || loses_padding;
-    let stored = column
-        .default
-        .as_ref()
-        .filter(|_| is_inexact && type_class_of(ty) == type_class_of(column.ty) && column.has_own_default())?;
+    let is_inexact = column.default_text.is_some() || loses_padding;
+    let stored = column.default.as_ref().filter(|_| {
+        is_inexact && (type_class_of(ty) == type_class_of(column.ty) || text::is_text(ty)) && column.has_own_default()
+    })?;
     let digits = stored_number(stored, column.ty)?.to_string();
     let query = parse_query_template(&format!("SELECT {}", column.default_text.as_ref().unwrap_or(&digits))).ok()?;
     let written = expression_of(&query)?;

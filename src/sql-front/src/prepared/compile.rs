@@ -233,7 +233,7 @@ impl Compiler<'_> {
         let resolved = returning.transpose()?;
         let returning = resolved.as_ref().map(|returning| self.returning(returning)).transpose()?;
         let conflicts = self.conflicts(insert, &table, qualifier, resolved.as_ref(), &triggers.on_change)?;
-        let insert = insert::Insert {
+        Ok(insert::Insert {
             table,
             columns,
             source,
@@ -243,9 +243,7 @@ impl Compiler<'_> {
             returning,
             zone: self.dml.zone,
             has_dialect: self.schema.dialect().is_some(),
-        };
-        // The interpreter would take further values, and so leave gaps between the rows' numbers.
-        if insert.triggers.may_decline() && insert.may_use_sequence() { Err(interpreter_needed()) } else { Ok(insert) }
+        })
     }
 
     fn values(&self, rows: &[Vec<Option<Expr>>], targets: &[Option<ColumnType>]) -> Result<Source> {

@@ -84,6 +84,21 @@ pub(super) struct Update {
     pub casts: SourceCasts,
 }
 
+/// The values that an execution has taken from each sequence.
+#[derive(Default)]
+struct TakenNumbers<'s>(Vec<(&'s Sequence, Vec<i64>)>);
+
+impl<'s> TakenNumbers<'s> {
+    fn next(&mut self, sequence: &'s Sequence, count: usize, host: &dyn Host) -> Outcome<Vec<i64>> {
+        let numbers = host.next_sequence_values(sequence, count)?;
+        match self.0.iter_mut().find(|(known, _)| known.id == sequence.id) {
+            Some((_, earlier)) => earlier.extend(&numbers),
+            None => self.0.push((sequence, numbers.clone())),
+        }
+        Ok(numbers)
+    }
+}
+
 impl Insert {
     /// The plan of the query in INSERT ... SELECT.
     pub fn source_plan(&self) -> Option<&Plan> {
@@ -103,25 +118,23 @@ impl Insert {
         source.map(|query| &query.plan).into_iter().chain(lookups.iter().map(|lookup| &lookup.plan)).collect()
     }
 
-    /// Whether it may take values from a sequence.
-    pub fn may_use_sequence(&self) -> bool {
-        let has_sequence = |at: &usize| dml::sequence_of(&self.table, *at).is_some();
-        let rows = if let Source::Values { rows, .. } = &self.source { &rows[..] } else { &[] };
-        let mut cells = rows.iter().flat_map(|row| row.iter().zip(&self.columns));
-        (0..self.table.columns.len()).filter(has_sequence).any(|at| !self.columns.contains(&at) || rows.is_empty())
-            || cells.any(|(cell, at)| {
-                matches!(cell, Cell::NextValue(_)) || matches!(cell, Cell::Default) && has_sequence(at)
-            })
-            || rows.iter().any(|row| self.columns.iter().skip(row.len()).any(has_sequence))
-    }
-
     /// The expressions of ON CONFLICT DO UPDATE.
     pub fn update_values(&self) -> Option<&Projection> {
         if let Conflicts::Update(update) = &self.conflicts { Some(&update.values) } else { None }
     }
 
     pub fn execute(&self, arguments: &[Value], host: &dyn Host) -> Outcome<StatementResult> {
-        let rows = self.complete_rows(self.given_rows(arguments, host)?, arguments, host)?;
+        let mut taken = TakenNumbers::default();
+        let given = self.given_rows(arguments, host, &mut taken);
+        let rows = given.and_then(|given| self.complete_rows(given, arguments, host, &mut taken));
+        let outcome = rows.and_then(|rows| self.insert(rows, arguments, host));
+        if let Err(Abort::TooLarge | Abort::Evaluation(_) | Abort::RowsChanged) = outcome {
+            taken.0.into_iter().for_each(|(sequence, numbers)| host.give_back_sequence_values(sequence, numbers));
+        }
+        outcome
+    }
+
+    fn insert(&self, rows: Vec<Vec<Value>>, arguments: &[Value], host: &dyn Host) -> Outcome<StatementResult> {
         let changes = match &self.conflicts {
             Conflicts::LeaveToStorage(action) => {
                 rows.into_iter().map(|row| dml::unconditional_insert_change(action, row)).collect()
@@ -185,7 +198,12 @@ impl Insert {
     }
 
     /// The values that the statement gives for each row; None stands for DEFAULT.
-    fn given_rows(&self, arguments: &[Value], host: &dyn Host) -> Outcome<Vec<Vec<Option<Value>>>> {
+    fn given_rows<'s>(
+        &'s self,
+        arguments: &[Value],
+        host: &dyn Host,
+        taken: &mut TakenNumbers<'s>,
+    ) -> Outcome<Vec<Vec<Option<Value>>>> {
         let rows_of = |ValuesQuery { plan, casts }: &ValuesQuery| {
             let mut rows = Vec::new();
             plan.execute(arguments, host, &mut |row| {
@@ -203,7 +221,7 @@ impl Insert {
             }
         };
         let budget = Budget::default();
-        let mut value = |cell: &Cell| {
+        let mut value = |cell: &'s Cell| {
             Ok(match cell {
                 Cell::Default => None,
                 Cell::Argument(at) => {
@@ -211,18 +229,19 @@ impl Insert {
                     Some(arguments[*at].clone())
                 }
                 Cell::Constant(value) => Some(value.clone()),
-                Cell::NextValue(sequence) => host.next_sequence_values(sequence, 1)?.pop().map(Value::Integer),
+                Cell::NextValue(sequence) => taken.next(sequence, 1, host)?.pop().map(Value::Integer),
                 Cell::Computed(at) => computed[*at].take(),
             })
         };
         rows.iter().map(|row| row.iter().map(&mut value).collect()).collect()
     }
 
-    fn complete_rows(
-        &self,
+    fn complete_rows<'s>(
+        &'s self,
         mut given: Vec<Vec<Option<Value>>>,
         arguments: &[Value],
         host: &dyn Host,
+        taken: &mut TakenNumbers<'s>,
     ) -> Outcome<Vec<Vec<Value>>> {
         let now_us = transaction_time_us(arguments);
         dml::apply_time_zone(&self.table, &self.columns, &mut given, self.zone).map_err(Abort::evaluation)?;
@@ -239,7 +258,7 @@ impl Insert {
         let mut generated = Vec::new();
         for (position, count) in missing {
             let numbers = match dml::sequence_of(&self.table, position) {
-                Some(sequence) => host.next_sequence_values(sequence, count)?,
+                Some(sequence) => taken.next(sequence, count, host)?,
                 None => Vec::new(),
             };
             let inputs = DefaultInputs { now_us, zone: self.zone, random: &|| host.random(), numbers };

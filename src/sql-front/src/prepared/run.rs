@@ -27,6 +27,9 @@ pub trait Host: Transport {
 
     fn next_sequence_values(&self, sequence: &Sequence, count: usize) -> Result<Vec<i64>>;
 
+    /// Takes numbers that an execution without effect has had. The next execution of the statement gets them again.
+    fn give_back_sequence_values(&self, sequence: &Sequence, numbers: Vec<i64>);
+
     /// Sixteen random bytes.
     fn random(&self) -> Result<[u8; 16]>;
 

@@ -65,16 +65,8 @@ impl StatementTriggers {
         Ok(Self { exist: true, ..found })
     }
 
-    pub fn may_decline(&self) -> bool {
-        self.all().any(|trigger| trigger.may_decline)
-    }
-
     pub fn size_bytes(&self) -> usize {
-        self.all().map(|trigger| trigger.size_bytes).sum()
-    }
-
-    fn all(&self) -> impl Iterator<Item = &PureTrigger> {
-        self.on_insert.triggers.iter().chain(&self.on_change.triggers)
+        self.on_insert.triggers.iter().chain(&self.on_change.triggers).map(|trigger| trigger.size_bytes).sum()
     }
 }
 

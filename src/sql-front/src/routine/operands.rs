@@ -25,10 +25,16 @@ pub(crate) fn operand_type(stored: ColumnType) -> Type {
 /// The type of an input in a tree. It is the same for all values of the variables.
 pub(crate) fn input_type(input: &Input, variables: &[Datum]) -> Result<Type> {
     Ok(match input {
+        Input::Field { record, position } if is_any_char(variables, *record, *position) => operand_type(ANY_CHAR),
         Input::Variable(_) | Input::Field { .. } => operand_type(stored_value(input, variables)?.1),
         Input::Length { .. } => Type::INT4,
         _ => operand_type(read_exact_input(input, variables, TimeZone::UTC)?.ty),
     })
+}
+
+fn is_any_char(variables: &[Datum], record: usize, position: usize) -> bool {
+    let field = variables.get(record).and_then(Datum::as_record).and_then(|record| record.fields().get(position));
+    field.is_some_and(|field| field.is_any_char)
 }
 
 /// The value of an input in a tree. That of a variable or a field is rarely copied.
@@ -99,10 +105,7 @@ pub(crate) fn as_scalar(value: Value, ty: ColumnType) -> Result<Scalar> {
         (array @ Value::Array(_), _) if ty.scalar() == ColumnType::Uuid => {
             Ok(Scalar { value: with_uuids_as_text(array), ty })
         }
-        (Value::Text(text), ColumnType::Char { .. }) if !text.is_empty() => {
-            let ty = ColumnType::Char { length: text.chars().count() as u32 };
-            Ok(Scalar { value: super::unpadded(Value::Text(text), ty), ty })
-        }
+        (Value::Text(text), ColumnType::Char { .. }) => Ok(Scalar::padded(&text)),
         (value, ColumnType::Char { .. }) => Ok(Scalar { value, ty: ColumnType::Text }),
         (value, _) if ty.scalar().is_temporal() && !is_in_calendar(&value) => {
             let message = format!("a value of type {} is out of range", ty.scalar());

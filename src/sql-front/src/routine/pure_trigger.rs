@@ -53,8 +53,6 @@ pub(crate) struct PureTrigger {
     /// The columns of the table whose values it needs, and those of them that it may assign.
     pub read: BTreeSet<usize>,
     pub assigned: BTreeSet<usize>,
-    /// Whether it has a step that declines.
-    pub may_decline: bool,
     /// An estimate of its memory.
     pub size_bytes: usize,
 }
@@ -110,7 +108,7 @@ impl PureTrigger {
         let procedure = procedure_of(parse(&routine, schema).ok()?, routine, call, schema)?;
         let function = Compiler::new(&procedure, call, schema, &mut usage)?.function()?;
         let condition = match &trigger.condition {
-            None if !has_step(&function.steps, |it| matches!(it, Step::Return(_))) => return None,
+            None if !may_return(&function.steps) => return None,
             None => None,
             Some(text) => {
                 let routine = Arc::new(Routine { rules: trigger.rules, ..anonymous_routine(text, Language::Plpgsql) });
@@ -119,9 +117,8 @@ impl PureTrigger {
             }
         };
         let Usage { read, assigned, node_count } = usage;
-        let may_decline = has_step(&function.steps, |it| matches!(it, Step::Decline));
         let size_bytes = 2 * node_count * size_of::<Expr>();
-        Some(Self { condition, function, read, assigned, may_decline, size_bytes })
+        Some(Self { condition, function, read, assigned, size_bytes })
     }
 
     /// Fires the trigger for each row. Only the columns in `read` need their values.
@@ -148,12 +145,10 @@ fn procedure_of(
     Some(Procedure::interpreted(routine, CompiledBody::for_table(body, call.table, schema).ok()?))
 }
 
-fn has_step(steps: &[Step], is_wanted: fn(&Step) -> bool) -> bool {
+fn may_return(steps: &[Step]) -> bool {
     steps.iter().any(|step| match step {
-        Step::If { branches, otherwise } => {
-            has_step(otherwise, is_wanted) || branches.iter().any(|(_, steps)| has_step(steps, is_wanted))
-        }
-        other => is_wanted(other),
+        Step::If { branches, otherwise } => may_return(otherwise) || branches.iter().any(|(_, it)| may_return(it)),
+        other => matches!(other, Step::Return(_)),
     })
 }
 

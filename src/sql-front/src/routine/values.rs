@@ -2,11 +2,11 @@
 //!
 //! Variables hold a CHAR without its padding. A NUMERIC without a precision keeps the scale of its value.
 
-use crate::body::datum::{ANY_CHAR, EXACT_NUMERIC, Field, Record, RowType, Scalar, plain_type, unconstrained_type};
+use crate::body::datum::{EXACT_NUMERIC, Field, Record, RowType, Scalar, plain_type, unconstrained_type};
 use crate::body::raise::display_text;
 use crate::dml::SourceCasts;
 use crate::plain_numeric::{PADDED_SCALE, PLAIN_NUMERIC};
-use crate::routine::operands::{as_operand, as_scalar};
+use crate::routine::operands::as_operand;
 use crate::routine::unpadded;
 use crate::statement::DeclaredType;
 use model::array::ELEMENTS_MAX;
@@ -17,9 +17,8 @@ use postgres::local_time::{convert_for_assignment, format_instant};
 use scalar::Numeric;
 use scalar::call::IntoValue;
 use scalar::numeric::Rounding;
-use sql_cluster::result::{ResultType, RowSet};
+use sql_cluster::result::{ResultColumn, ResultType, RowSet};
 use std::borrow::Cow;
-use std::sync::Arc;
 use zones::TimeZone;
 
 /// The largest scale of a NUMERIC without a precision. The product of two such values still has a type.
@@ -211,7 +210,7 @@ pub(crate) fn record_of(items: Vec<Scalar>, zone: TimeZone) -> Result<Record> {
     for (at, item) in items.into_iter().enumerate() {
         let ty = unconstrained_type(item.ty);
         values.push(convert(item, &ty, zone)?);
-        fields.push(Field { name: format!("f{}", at + 1), ty });
+        fields.push(Field::new(format!("f{}", at + 1), ty));
     }
     Ok(Record { ty: Some(fields.into()), values: Some(values) })
 }
@@ -222,13 +221,18 @@ pub(crate) fn row_type_of_result(set: &RowSet, has_exact_numbers: bool) -> RowTy
         ResultType::Decimal { is_padded: false } if has_exact_numbers => plain_type(EXACT_NUMERIC),
         ResultType::Decimal { .. } => unconstrained_type(PLAIN_NUMERIC),
         ResultType::Integer => plain_type(ColumnType::Integer),
-        ResultType::Char { length } => plain_type(ColumnType::Char { length }),
+        ResultType::Char { length: length @ 1.. } => plain_type(ColumnType::Char { length }),
         ResultType::Enum(ty) => plain_type(ColumnType::Enum(ty)),
         ResultType::Array(ty) => plain_type(ty.unwrap_or(ColumnType::Text.array())),
         ResultType::Jsonb => plain_type(ColumnType::Jsonb),
         other => plain_type(ColumnType::from_name(other.name()).unwrap_or(ColumnType::Text)),
     };
-    set.columns.iter().map(|column| Field { name: column.name.clone(), ty: declared(column.ty) }).collect()
+    let field = |it: &ResultColumn| Field {
+        name: it.name.clone(),
+        ty: declared(it.ty),
+        is_any_char: it.ty == ResultType::ANY_CHAR,
+    };
+    set.columns.iter().map(field).collect()
 }
 
 /// Removes the padding from the numbers of a row, and gives them the type that keeps their digits.
@@ -242,7 +246,7 @@ pub(crate) fn with_exact_numbers(mut record: Record) -> Record {
             if let Value::Decimal(number @ Decimal { scale: PADDED_SCALE, .. }) = value {
                 *number = number.normalized();
             }
-            Field { name: field.name.clone(), ty: plain_type(EXACT_NUMERIC) }
+            Field::new(field.name.clone(), plain_type(EXACT_NUMERIC))
         };
         record.ty = Some(fields.iter().zip(values).map(exact).collect());
     }
@@ -254,21 +258,13 @@ pub(crate) fn read_row(reader: &mut Reader<'_>, ty: &RowType) -> Result<Record> 
     if reader.array_len()? != ty.len() {
         return Err(Error::internal("a row of a result has an unexpected number of values"));
     }
-    let (mut values, mut own_type) = (Vec::with_capacity(ty.len()), ty.clone());
-    for (at, Field { ty, .. }) in ty.iter().enumerate() {
+    let mut values = Vec::with_capacity(ty.len());
+    for Field { ty, .. } in ty.iter() {
         let (value, element) = (reader.value()?, ty.ty.scalar());
-        values.push(match element {
-            // Each such value has its own length.
-            _ if ty.ty == ANY_CHAR => {
-                let scalar = as_scalar(value, ANY_CHAR)?;
-                Arc::make_mut(&mut own_type)[at].ty.ty = scalar.ty;
-                scalar.value
-            }
-            _ if element.is_temporal() || element == ColumnType::Uuid => value.coerce(ty.ty)?,
-            _ => unpadded(value, ty.ty),
-        });
+        let is_spelled = element.is_temporal() || element == ColumnType::Uuid;
+        values.push(if is_spelled { value.coerce(ty.ty)? } else { unpadded(value, ty.ty) });
     }
-    Ok(Record { ty: Some(own_type), values: Some(values) })
+    Ok(Record { ty: Some(ty.clone()), values: Some(values) })
 }
 
 /// The first row of a result; a row of NULLs if it has none.
@@ -277,11 +273,7 @@ pub(crate) fn first_row(set: &RowSet, ty: &RowType) -> Result<Record> {
 }
 
 pub(crate) fn null_row(ty: &RowType) -> Record {
-    let mut own_type = ty.clone();
-    for at in (0..ty.len()).filter(|at| ty[*at].ty.ty == ANY_CHAR) {
-        Arc::make_mut(&mut own_type)[at].ty.ty = ColumnType::Text;
-    }
-    Record { ty: Some(own_type), values: Some(vec![Value::Null; ty.len()]) }
+    Record { ty: Some(ty.clone()), values: Some(vec![Value::Null; ty.len()]) }
 }
 
 /// Formats a value as PostgreSQL prints it; None for NULL.

@@ -9,8 +9,9 @@ use postgres::oids;
 use postgres::types::{Field, NO_MODIFIER};
 use scalar::{Base, Modifier, Type};
 use sql_cluster::Schema;
-use sql_engine::planning::MergedTypes;
-use sqlparser::ast::{DataType, Query};
+use sql_engine::planning::{MergedColumn, MergedColumns};
+use sql_syntax::types::data_type_of;
+use sqlparser::ast::{DataType, ExactNumberInfo, Query, Spanned};
 
 /// PostgreSQL adds the size of a value's header to the modifiers of strings and numbers.
 const HEADER_BYTES: i32 = 4;
@@ -48,13 +49,16 @@ pub fn record_types(catalog: &SchemaCatalog<'_>, query: &Query) -> Result<Vec<Op
     Ok(columns.iter().map(|column| Some(&column.field.ty).filter(has_records).and_then(written_type)).collect())
 }
 
-/// See `MergedTypes`.
-pub fn merged_types(catalog: &SchemaCatalog<'_>, query: &Query) -> Result<MergedTypes> {
-    let merged = Binder::new(catalog, catalog.style, Vec::new()).describe(query)?.merged;
-    let converted = merged.iter().filter(|(_, is_converted)| *is_converted).map(|(field, _)| {
-        let is_only_type = merged.iter().all(|(other, _)| other.name != field.name || other.ty.is_same(&field.ty));
-        let has_column_type = field.ty.column_type().is_some();
-        (field.name.clone(), written_type(&field.ty).filter(|_| is_only_type && has_column_type))
+/// See `MergedColumns`. A view with these casts must be readable without the binder too.
+pub fn merged_columns(catalog: &SchemaCatalog<'_>, query: &Query) -> Result<MergedColumns> {
+    let cast_to = |ty: Type| match ty.base() {
+        Base::NUMERIC => Some(DataType::Numeric(ExactNumberInfo::None)),
+        // Their values are those of the string that is converted.
+        Base::VARCHAR | Base::BPCHAR => None,
+        _ => data_type_of(ty.without_modifier().column_type()?).ok(),
+    };
+    let converted = Binder::new(catalog, catalog.style, Vec::new()).converted_columns(query)?.into_iter().map(|it| {
+        ((it.joined.span(), it.name), MergedColumn { is_right: it.is_right, cast: it.cast.and_then(cast_to) })
     });
     Ok(converted.collect())
 }

@@ -89,6 +89,13 @@ impl Host for MemoryHost<'_> {
         lock(&self.shared.catalog).next_sequence_values(sequence, count)
     }
 
+    /// Statements in memory run in turn, so the sequence can go back.
+    fn give_back_sequence_values(&self, sequence: &Sequence, numbers: Vec<i64>) {
+        if let Some(first) = numbers.first() {
+            lock(&self.shared.catalog).set_sequence(sequence, *first, false).expect("a number that it has had");
+        }
+    }
+
     fn random(&self) -> Result<[u8; 16]> {
         Ok(super::cluster::distinct_bytes())
     }

@@ -27,6 +27,7 @@ mod routines;
 mod snapshot;
 mod snapshot_catalog;
 mod snapshot_routes;
+mod spare_numbers;
 mod staging;
 pub mod table_locks;
 
@@ -110,6 +111,7 @@ pub struct Transaction {
     session: Cell<Option<i32>>,
     pub weak_locks: Arc<table_locks::WeakLocks>,
     catalog_record: RefCell<Option<catalog_record::CatalogRecord>>,
+    spare_numbers: RefCell<Vec<spare_numbers::SpareNumbers>>,
 }
 
 type SuspendedSnapshot = (SnapshotRef, Option<Rc<snapshot_routes::SnapshotRoutes>>);
@@ -201,6 +203,7 @@ impl Transaction {
             session: Cell::new(None),
             weak_locks: Arc::default(),
             catalog_record: RefCell::default(),
+            spare_numbers: RefCell::default(),
         }))
     }
 

@@ -9,6 +9,7 @@ use crate::program::literals::{Place, with_fixed_times};
 use crate::program::times::with_now_for_clock;
 use crate::program::user_calls::{inlined_form, postponed, written_form};
 use crate::program::{AllowedSteps, ExprContext, Scope, TypeClass, compile_for_column, is_assignable, type_class_of};
+use crate::queries::cast_to;
 use crate::statement::{ColumnDraft, DeclaredType, DefaultDraft, ForeignKeyDraft};
 use postgres::local_time::convert_for_assignment;
 use sql_syntax::collation::check_collation;
@@ -26,7 +27,7 @@ use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Generated, Result, Sequence, Value, text};
 use postgres::datetime::{DateContext, is_date_or_time};
 use sql_syntax::{Name, fold_case};
-use sqlparser::ast::{CastKind, ColumnDef, ColumnOption, DataType, Expr, GeneratedAs};
+use sqlparser::ast::{ColumnDef, ColumnOption, DataType, ExactNumberInfo, Expr, GeneratedAs};
 
 /// The number of hidden key values that an instance reserves at a time.
 const HIDDEN_KEYS_CACHE: u32 = 100 * CACHE_DEFAULT;
@@ -215,13 +216,20 @@ pub(crate) fn compile_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -
     let (mut program, mut class) = compile_for_column(computed, Some(ty), default_scope(form))?;
     // A call of a user's function keeps its text, which records the dependency.
     if program.is_constant() && inlined_form(expr).is_none() {
-        let value = convert_for_assignment(program.evaluate(&NoRow)?, ty, form.rules().dialect.time_zone)?;
+        let mut value = program.evaluate(&NoRow)?;
+        // A cast keeps only the digits that every value of the float's type has.
+        if let (Value::Double(_), ColumnType::Decimal { .. } | ColumnType::Numeric { .. }) = (&value, ty)
+            && form.rules().uses_binder()
+        {
+            let exact = cast_to(Expr::Nested(Box::new(computed.clone())), DataType::Numeric(ExactNumberInfo::None));
+            value = compile_for_column(&exact, Some(ty), default_scope(form))?.0.evaluate(&NoRow)?;
+        }
+        let value = convert_for_assignment(value, ty, form.rules().dialect.time_zone)?;
         return text::assignment_cast(value, ty).map(DefaultDraft::Constant);
     }
     // A string column takes any value as its text, such as that of `gen_random_uuid()`.
     if text::is_text(ty) && !matches!(class, TypeClass::Null | TypeClass::Text) && inlined_form(expr).is_none() {
-        let (expr, data_type) = (Box::new(computed.clone()), DataType::Text);
-        let printed = Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
+        let printed = cast_to(computed.clone(), DataType::Text);
         (program, class) = compile_for_column(&printed, Some(ty), default_scope(form))?;
     }
     program.text = to_sql(written_form(expr).clone())?;
@@ -248,7 +256,6 @@ fn time_in_other_form(literal: &Expr, ty: ColumnType) -> Option<Value> {
 /// The digits that the catalog shows of a number in a column of this type; None for any other value.
 pub(crate) fn stored_number(value: &Value, ty: ColumnType) -> Option<Numeric> {
     match (value, ty) {
-        (Value::Double(float), ColumnType::Real) => (*float as f32).to_string().parse().ok(),
         (Value::Decimal(number), ColumnType::Decimal { .. }) => Some(number.normalized().into()),
         _ if type_class_of(ty) == TypeClass::Number => value.to_string().parse().ok(),
         _ => None,
@@ -257,7 +264,7 @@ pub(crate) fn stored_number(value: &Value, ty: ColumnType) -> Option<Numeric> {
 
 impl DefaultDraft {
     /// The SQL text of a constant default whose value does not show it: a computation, or a number that its column has
-    /// rounded. The catalog shows that text, and a change of the column's type reads it again.
+    /// converted. The catalog shows that text, and a change of the column's type reads it again.
     pub(crate) fn text(&self, written: &Expr, ty: ColumnType) -> Result<Option<String>> {
         let Self::Constant(value) = self else { return Ok(None) };
         let mut core = written;
@@ -265,13 +272,21 @@ impl DefaultDraft {
             core = inner;
         }
         let is_computed = matches!(core, Expr::BinaryOp { .. } | Expr::Function(_) | Expr::Case { .. });
-        let literal = constant_value(core).and_then(Result::ok);
-        let keeps_scale = matches!((&literal, ty), (Some(Value::Decimal(_)), ColumnType::Decimal { .. }));
-        let exact = literal.and_then(|number| number.to_string().parse::<Numeric>().ok());
-        let is_rounded = exact
-            .zip(stored_number(value, ty))
-            .is_some_and(|(exact, stored)| exact != stored || keeps_scale && exact.to_string() != stored.to_string());
-        (is_computed || is_rounded).then(|| to_sql(written.clone())).transpose()
+        let exact: Option<Numeric> = match constant_value(core).and_then(Result::ok) {
+            Some(Value::Decimal(number)) => Some(number.into()),
+            // A quoted number is read as the column's type, but without its scale.
+            Some(Value::Text(text)) if core != written || matches!(ty, ColumnType::Decimal { .. }) => text.parse().ok(),
+            _ => None,
+        };
+        // A float prints like the number that it has rounded.
+        let is_float = matches!(ty, ColumnType::Real | ColumnType::Double);
+        let is_rounded = exact.zip(stored_number(value, ty)).is_some_and(|(exact, stored)| {
+            if is_float { core == written } else { exact.to_string() != stored.to_string() }
+        });
+        let is_real = |ty: &DataType| matches!(sql_syntax::types::column_type(ty), Ok(ColumnType::Real));
+        let is_widened =
+            matches!(written, Expr::Cast { data_type, .. } if is_real(data_type)) && ty != ColumnType::Real;
+        (is_computed || is_rounded || is_widened).then(|| to_sql(written.clone())).transpose()
     }
 
     /// Rounds a constant to the precision of its column. A computed value is rounded when it is written.

@@ -43,6 +43,8 @@ impl Interpreter<'_> {
     pub(super) fn append_of(&self, to: &Target, formula: &Formula, inputs: &[Input]) -> Option<Append> {
         let position = formula.extended_input().filter(|_| self.may_append(to))?;
         let place = match self.field_position(to).ok()? {
+            // The value loses its padding before anything follows it.
+            Some(position) if self.variables[to.variable].as_record()?.fields()[position].is_any_char => return None,
             Some(position) => Input::Field { record: to.variable, position },
             None => Input::Variable(to.variable),
         };

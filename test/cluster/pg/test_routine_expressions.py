@@ -1,10 +1,12 @@
 """The expressions of PL/pgSQL have PostgreSQL's types and values, and those without a subquery are never planned."""
 
+import itertools
+
 import psycopg
 import pytest
 
 from harness import pg
-from pg.comparison import outcome, sessions
+from pg.comparison import assert_same, outcome, sessions
 from pg.waits import value
 
 SCHEMA = """
@@ -215,3 +217,29 @@ def test_each_call_needs_the_privilege_for_its_overload(pg_instance, pair):
         admin.execute("REVOKE EXECUTE ON FUNCTION kind(int) FROM visitor, PUBLIC")
         assert outcome(visitor, "SELECT computed()") == "42501"
         assert outcome(admin, "SELECT computed()") == [[b"int"]]
+
+
+def test_integer_operators_at_the_ends_of_their_types(pair):
+    values = {"int2": [-32768, 32767, 0], "int4": [-(2**31), 2**31 - 1, -1], "int8": [-(2**63), 2**63 - 1, 7, "NULL"]}
+    operators = ["+", "-", "*", "/", "%", "=", "<>", "<", "<=", ">", ">="]
+    calls = []
+    for left, right in itertools.product(values, repeat=2):
+        steps = [
+            f"BEGIN small := 0; large := 0; {step}; r := concat(r, small, ' ', large, ', ');"
+            " EXCEPTION WHEN OTHERS THEN r := concat(r, SQLSTATE, ', '); END;"
+            for operator in operators
+            for step in (
+                [f"large := (a {operator} b) - 1", f"small := a::int4 {operator} b::int8"]
+                if operator in "+-*/%"
+                else [f"IF a {operator} b THEN small := 1; END IF"]
+            )
+        ]
+        body = f"DECLARE small int; large int8; r text; BEGIN {' '.join(steps)} RETURN r; END"
+        name = f"apply_{left}_{right}"
+        for session in pair:
+            session.execute(
+                f"CREATE FUNCTION {name}(a {left}, b {right}) RETURNS text LANGUAGE plpgsql AS $$ {body} $$"
+            )
+        operands = itertools.product(values[left], values[right])
+        calls += [f"SELECT {name}(({a})::{left}, ({b})::{right})" for a, b in operands]
+    assert_same(pair, calls)

@@ -12,6 +12,7 @@ mod compile;
 pub(super) mod compiled;
 mod embedded_json;
 pub(super) mod formula;
+mod integer_tree;
 pub mod lua;
 mod modifiers;
 pub(super) mod operands;

@@ -4,6 +4,7 @@
 //! one of its forms, or rejects it. It then runs as a program or as a query, which accept more and report its errors.
 
 use super::binder_catalog::RoutineCatalog;
+use super::integer_tree::IntegerTree;
 use super::operands::stored_type;
 use crate::expand::calls::functions_named;
 use crate::expand::inlining::may_skip_argument;
@@ -87,6 +88,8 @@ pub(crate) struct TypedTree {
     pub has_calls: bool,
     /// An estimate of one evaluation, apart from the calls and the sizes of the operands.
     pub work: usize,
+    /// The same expression, if it has only integers.
+    pub integers: Option<IntegerTree>,
 }
 
 impl TypedTree {
@@ -135,6 +138,7 @@ impl TypedTree {
             routines: routines.iter().map(describe).collect(),
             has_calls: call_count > 0,
             work: expr.nodes().map(work_of).sum(),
+            integers: IntegerTree::of(&expr),
             expr,
         })
     }

@@ -53,8 +53,7 @@ pub(crate) fn as_column(value: Value, ty: ColumnType) -> Result<Value> {
 pub(crate) fn needs_no_conversion(source: &Scalar, to: &DeclaredType) -> bool {
     let is_kept = match (&source.value, to.ty) {
         (Value::Null, _) | (Value::Boolean(_), ColumnType::Boolean) => true,
-        (Value::Integer(number), ColumnType::Integer) => i32::try_from(*number).is_ok(),
-        (Value::Integer(_), ColumnType::BigInt) => true,
+        (Value::Integer(number), _) => keeps_integer(*number, to),
         (Value::Text(_), ColumnType::Text) => source.ty == ColumnType::Text,
         (Value::Array(items), ColumnType::Array(_)) if source.ty == to.ty && items.len() <= ELEMENTS_MAX => {
             items.iter().all(|item| match item {
@@ -66,6 +65,14 @@ pub(crate) fn needs_no_conversion(source: &Scalar, to: &DeclaredType) -> bool {
         _ => false,
     };
     is_kept && to.domain.is_none()
+}
+
+/// Like `needs_no_conversion`, for an integer.
+#[inline]
+pub(crate) fn keeps_integer(number: i64, to: &DeclaredType) -> bool {
+    let fits =
+        matches!(to.ty, ColumnType::BigInt) || matches!(to.ty, ColumnType::Integer) && i32::try_from(number).is_ok();
+    fits && to.domain.is_none()
 }
 
 /// Returns a value as an `EXACT_NUMERIC`, if a variable of this type keeps it as one.

@@ -15,11 +15,11 @@ use crate::parse::body::search_path::current_path;
 use crate::routine::compiled::StoredType;
 use crate::routine::formula::{Inputs, Program, read_input};
 use crate::routine::typed_tree::{FUNCTION_WORK, TypedTree};
-use crate::routine::values::needs_no_conversion;
+use crate::routine::values::{keeps_integer, needs_no_conversion};
 use light::Budget;
 use light::value::heap_bytes;
 use model::namespace::SearchPath;
-use model::{Result, Value};
+use model::{ColumnType, Result, Value};
 use postgres::dialect::Dialect;
 use postgres::values::Style;
 use std::mem::discriminant;
@@ -166,11 +166,36 @@ impl Interpreter<'_> {
 
     pub(super) fn cached_condition(&mut self, condition: &Expression) -> Result<Option<bool>> {
         self.prepare(condition);
+        if let Some(truth) = self.integer_value(condition, |ty| ty == ColumnType::Boolean) {
+            return Ok(Some(truth == 1));
+        }
         self.cached_value(condition)?.map(|truth| holds(truth.value)).transpose()
+    }
+
+    /// Evaluates the `IntegerTree` of an expression that `prepare` has seen, if it has one with such a type.
+    #[inline(always)]
+    fn integer_value(&self, expression: &Expression, is_wanted: fn(ColumnType) -> bool) -> Option<i64> {
+        let Entry::Tree { bound, tree, .. } = &self.cache.entries[expression.id] else { return None };
+        let integers = tree.integers.as_ref().filter(|_| is_wanted(tree.ty))?;
+        self.cache.progress.add_work(tree.work);
+        integers.value(&bound.reads.inputs, &self.variables)
     }
 
     fn cached_assignment(&mut self, to: &Target, value: &Expression) -> Result<bool> {
         self.prepare(value);
+        if let (StoredType::Scalar(declared), None) = (&self.compiled.types[to.variable], &to.field)
+            && let Some(number) = self.integer_value(value, ColumnType::is_integer)
+            && keeps_integer(number, declared)
+            && let Datum::Scalar(Scalar { value: Value::Integer(stored), .. }) = &mut self.variables[to.variable]
+        {
+            *stored = number;
+            return Ok(true);
+        }
+        self.general_assignment(to, value)
+    }
+
+    #[inline(never)]
+    fn general_assignment(&mut self, to: &Target, value: &Expression) -> Result<bool> {
         if let Entry::Tree { bound, tree, .. } = &self.cache.entries[value.id]
             && let Computation::Scalar(formula) = &bound.tree
             && formula.extended_input().is_some()

@@ -55,9 +55,18 @@ impl Interpreter<'_> {
     /// Runs the steps of a loop once. Returns None if the loop goes on, and otherwise what follows it.
     async fn iterate(&mut self, looped: &Loop) -> Result<Option<Flow>> {
         if self.cache.progress.is_check_due() {
-            self.check_interrupts().await?;
+            Box::pin(self.check_interrupts()).await?;
         }
-        Ok(match self.steps(&looped.steps).await? {
+        // Most iterations of a short loop need no future, which would take longer to build than they run.
+        let (mut flow, mut rest) = (Flow::Next, &looped.steps[..]);
+        while let (Flow::Next, [step, later @ ..]) = (flow, rest) {
+            self.line = step.line;
+            (flow, rest) = match self.cached_step(&step.action)? {
+                Some(flow) => (flow, later),
+                None => (Box::pin(self.steps(rest)).await?, &[][..]),
+            };
+        }
+        Ok(match flow {
             Flow::Next => None,
             Flow::Jump(Jump::Continue(label)) if label == looped.label => None,
             Flow::Jump(Jump::Exit(label)) if label == looped.label => Some(Flow::Next),

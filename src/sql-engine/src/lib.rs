@@ -54,7 +54,8 @@ pub mod planning {
     pub use crate::plan::semantics::materialize::{NAME_PREFIX as MATERIALIZED_PREFIX, is_self_contained};
     pub use crate::plan::server_calls::sited::{call_with_effect, depends_on_row_order};
     pub use crate::plan::unnest::{PARTIAL_FUNCTION, PARTIAL_FUNCTION_OR_NULL, outer_columns_of};
-    pub use crate::planner::{MergedColumn, MergedColumns, Planner};
+    pub use crate::planner::Planner;
+    pub use crate::resolve::{MergedColumn, MergedColumns};
 }
 
 /// The decoders of stored tuples and of frames, exported for tests that feed them arbitrary bytes.

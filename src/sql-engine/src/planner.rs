@@ -1,5 +1,6 @@
 //! The interface of a planner that replaces the engine's own steps from a syntax tree to a logical plan.
 
+use crate::resolve::MergedColumns;
 use datafusion::logical_expr::planner::ContextProvider;
 use datafusion::logical_expr::{AggregateUDF, LogicalPlan, ScalarUDF};
 use light::expr::Kernel;
@@ -9,18 +10,7 @@ use sql_cluster::Schema;
 use sql_cluster::result::ResultColumn;
 use sql_syntax::parameter::Parameters;
 use sqlparser::ast::{DataType, Query};
-use sqlparser::tokenizer::Span;
-use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The value of a column of USING whose two sides have different types.
-pub struct MergedColumn {
-    pub is_right: bool,
-    pub cast: Option<DataType>,
-}
-
-/// By the place of the right side of a join, and the name of the column.
-pub type MergedColumns = BTreeMap<(Span, String), MergedColumn>;
 
 /// Builds plans in place of `resolve`, `rewrite`, DataFusion's SQL planner, the passes on types and `lowering`.
 pub trait Planner: Send + Sync {

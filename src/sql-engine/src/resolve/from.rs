@@ -1,6 +1,5 @@
 //! Resolves FROM: finds the tables and columns that a query can see, and rewrites USING and NATURAL joins with ON.
 
-use crate::planner::MergedColumn;
 use crate::resolve::Resolver;
 use crate::resolve::order::sort_columns_of;
 use crate::resolve::outputs::{Output, OutputNaming};
@@ -15,14 +14,24 @@ use sql_syntax::fold_case;
 use sql_syntax::parts::{alias, column, derived_table, lateral_table_if, quoted, select, without_joins};
 use sql_syntax::position::locate_at_name;
 use sqlparser::ast::{
-    BinaryOperator, CastKind, Expr, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart, Query, SelectItem,
-    Spanned, TableAlias, TableFactor, TableWithJoins,
+    BinaryOperator, CastKind, DataType, Expr, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart, Query,
+    SelectItem, Spanned, TableAlias, TableFactor, TableWithJoins,
 };
 use sqlparser::tokenizer::Span;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The marker column that shows whether a relation contributed a row to a join.
 pub const ROW_PRESENT_COLUMN: &str = "__row";
+
+/// The value of a column of USING whose two sides have different types.
+pub struct MergedColumn {
+    pub is_right: bool,
+    pub cast: Option<DataType>,
+}
+
+/// By the place of the right side of a join, and the name of the column.
+pub type MergedColumns = BTreeMap<(Span, String), MergedColumn>;
 
 /// The side of a join that supplies a common column, or whose columns are output.
 #[derive(Clone, Copy, PartialEq)]

@@ -46,8 +46,8 @@ mod whole_rows;
 mod windows;
 mod with;
 
-use crate::planner::MergedColumns;
 use crate::rewrite::ExprCopyBudget;
+pub use from::{MergedColumn, MergedColumns};
 use model::{Code, Error, Result};
 pub use outputs::Output;
 use outputs::OutputNaming;

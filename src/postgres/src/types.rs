@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// The modifier of a type that has no length or precision.
 pub const NO_MODIFIER: i32 = -1;
 /// PostgreSQL adds the size of a value's header to each length and precision in a modifier.
-const MODIFIER_OFFSET: i32 = 4;
+pub(crate) const MODIFIER_OFFSET: i32 = 4;
 
 /// A PostgreSQL type, identified by its OID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -403,6 +403,9 @@ pub struct Description {
     pub fields: Option<Arc<[Field]>>,
     /// The text to execute in place of the statement's, if some parameters need a CAST to keep their types.
     pub typed_text: Option<Arc<str>>,
+    /// The parameters that get a domain as their type, by ascending position, with the base types that they must fit.
+    /// Their casts would cut a value that is too long.
+    pub sized_parameters: Vec<(usize, ColumnType)>,
 }
 
 #[cfg(test)]

@@ -127,3 +127,22 @@ def test_a_row_reads_the_setting_that_the_row_before_it_has_set(pair):
             "SELECT set_config('app.sum', '7', false), current_setting('app.sum')",
         ],
     )
+
+
+def test_a_parameter_must_fit_the_domain_that_is_its_type(pair):
+    bases = {"code": "varchar(3)", "fixed": "char(3)", "codes": "varchar(3)[]", "flags": "varbit(3)", "free": "text"}
+    execute_in_both(pair, ";\n".join(f"CREATE DOMAIN {name} AS {base}" for name, base in bases.items()))
+    execute_in_both(pair, "CREATE TABLE t (id int PRIMARY KEY, c code)")
+    places = ["SELECT %s::{}::text", "SELECT CAST((%s) AS {})::text", "SELECT %s::text::{}::text"]
+    types = ["code", "fixed", "flags", "free", "varchar(3)"]
+    cases = itertools.product(places, types, ["101", "1010", None])
+    assert_same(pair, [(place.format(ty), [value]) for place, ty, value in cases])
+    cases = itertools.product(["codes", "code[]"], ["{abc,NULL}", "{a,abcd}"])
+    assert_same(pair, [(f"SELECT %s::{ty}::text", [value]) for ty, value in cases])
+    insert = "INSERT INTO t VALUES (%s, %s::code) RETURNING c"
+    assert_same(pair, [(insert, list(row)) for row in enumerate(["abc", "abcd", "abc  "])])
+    assert_same(pair, ["PREPARE p AS SELECT $1::code::text", "EXECUTE p('abcd')", "EXECUTE p('abc')"])
+    assert_same(pair, ["PREPARE q(text) AS SELECT $1::code::text", "EXECUTE q('abcd')"])
+    # FROM and WHERE decide the type, although they come later in the text.
+    others = ["SELECT %(c)s::code::text FROM (SELECT %(c)s::text) q", "UPDATE t SET c = %(c)s::code WHERE 'a' = %(c)s"]
+    assert_same(pair, [(text, {"c": "abcd"}) for text in others])

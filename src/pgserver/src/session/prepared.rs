@@ -7,7 +7,7 @@ use super::{Session, state_error};
 use crate::backend::Parameters;
 use crate::error::changed_result_error;
 use model::msgpack::{Reader, write_array_len};
-use model::{Code, Error, Result, sqlstate};
+use model::{Code, ColumnType, Error, Result, sqlstate};
 use postgres::command::{Argument, Command, SqlStatement};
 use postgres::objects::{ListingGuard, ObjectKind};
 use postgres::tag::Tag;
@@ -35,6 +35,7 @@ pub struct Prepared {
     /// The number of parameters that the text takes.
     used_count: usize,
     typed_text: Option<Arc<str>>,
+    sized_parameters: Vec<(usize, ColumnType)>,
     /// None if it returns no rows, and for EXECUTE and FETCH, whose results depend on other objects.
     pub fields: Option<Arc<[Field]>>,
     /// The version of the schema in which it was described.
@@ -53,6 +54,7 @@ impl Prepared {
             parameters: Arc::default(),
             used_count: 0,
             typed_text: None,
+            sized_parameters: Vec::new(),
             fields: None,
             described_version: 0,
             checked_version: 0.into(),
@@ -61,10 +63,25 @@ impl Prepared {
 
     /// Returns the parameters of an execution, given their values as a MessagePack array.
     pub fn bind(&self, values: Vec<u8>) -> Result<Parameters> {
+        self.check_sizes(&values)?;
         let (types, typed_text) = (Some(Arc::clone(&self.parameters)), self.typed_text.clone());
         let values =
             if self.used_count < self.parameters.len() { first_values(&values, self.used_count)? } else { values };
         Ok(Parameters { types, typed_text, has_fields: self.fields.is_some(), values })
+    }
+
+    fn check_sizes(&self, values: &[u8]) -> Result<()> {
+        if self.sized_parameters.is_empty() {
+            return Ok(());
+        }
+        let (mut reader, mut sized) = (Reader::new(values), self.sized_parameters.iter().peekable());
+        for position in 0..reader.array_len()? {
+            match sized.next_if(|(at, _)| *at == position) {
+                Some((_, ty)) => _ = reader.value()?.coerce(*ty)?,
+                None => _ = reader.raw()?,
+            }
+        }
+        Ok(())
     }
 
     /// Whether preparing this text would give the same statement.
@@ -78,6 +95,7 @@ impl Prepared {
             + self.command.parsed_lists_bytes()
             + self.typed_text.as_deref().map_or(0, str::len)
             + size_of_val(&*self.parameters)
+            + size_of_val(&*self.sized_parameters)
             + size_of_val(fields)
     }
 }
@@ -148,7 +166,7 @@ impl PreparedStatements {
 impl Session<'_> {
     pub(super) async fn prepare(&mut self, text: &str, command: Command, given: Vec<Type>) -> Result<Prepared> {
         let described_version = self.backend.schema_version();
-        let Description { parameters, used_count, fields, typed_text } =
+        let Description { parameters, used_count, fields, typed_text, sized_parameters } =
             match (command.statement_with_parameters(), &command) {
                 (Some(sql), _) => self.describe(sql, given.clone()).await?,
                 (None, other) => Description {
@@ -163,6 +181,7 @@ impl Session<'_> {
                     },
                     used_count: given.len(),
                     typed_text: None,
+                    sized_parameters: Vec::new(),
                 },
             };
         if parameters.len() > usize::from(u16::MAX) {
@@ -180,6 +199,7 @@ impl Session<'_> {
             parameters,
             used_count,
             typed_text,
+            sized_parameters,
             fields,
             described_version,
             checked_version,

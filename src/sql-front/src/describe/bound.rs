@@ -4,6 +4,7 @@
 //! clauses, because the first use of a parameter decides its type.
 
 use super::casts::{placeholder, typed_text};
+use super::domains::sized_parameters;
 use super::{CacheableDescription, are_literals_values};
 use crate::dml::query_of;
 use crate::expand::overloads;
@@ -73,7 +74,10 @@ pub(super) fn describe(
     let is_general = typed_text.is_none()
         && !fields.iter().flatten().any(has_written_precision)
         && are_literals_values(text, &parsed.statement)?;
-    let description = Description { parameters, used_count: count, fields: fields.map(Into::into), typed_text };
+    let mut sized_parameters = sized_parameters(parsed, schema)?;
+    sized_parameters.retain(|(at, _)| declared(*at) == Type::UNKNOWN);
+    let fields = fields.map(Into::into);
+    let description = Description { parameters, used_count: count, fields, typed_text, sized_parameters };
     Ok(CacheableDescription { description, version: schema.definitions_version(), is_general })
 }
 

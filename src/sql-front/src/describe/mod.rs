@@ -6,7 +6,7 @@
 //!
 //! | | |
 //! |---|---|
-//! | `bound`, `casts` | for a schema that `uses_binder`, in place of all others |
+//! | `bound`, `casts`, `domains` | for a schema that `uses_binder`, in place of all others |
 //! | `statement` | splits a statement into queries and assigned values |
 //! | `queries`, `expressions`, `functions` | infer their types |
 //! | `rules` | common types, and the results of operators |
@@ -14,6 +14,7 @@
 
 mod bound;
 mod casts;
+mod domains;
 mod expressions;
 mod functions;
 mod parameters;
@@ -102,7 +103,8 @@ pub(super) fn describe(
     let typed_text = inference.parameters.typed_text(text);
     let is_general = typed_text.is_none() && !inference.reads_fields && are_literals_values(text, &parsed.statement)?;
     let parameters = inference.parameters.into_types();
-    let description = Description { parameters, used_count: parsed.params_count, fields, typed_text };
+    let (used_count, sized_parameters) = (parsed.params_count, Vec::new());
+    let description = Description { parameters, used_count, fields, typed_text, sized_parameters };
     Ok(CacheableDescription { description, version: schema.definitions_version(), is_general })
 }
 

@@ -34,6 +34,8 @@ struct Target {
     /// The positions of the columns that the data has.
     columns: Vec<usize>,
     condition: Option<CompiledExpression>,
+    /// The columns whose defaults are computed after the earlier rows are written: see `row_by_row`.
+    late_defaults: Vec<usize>,
 }
 
 /// Encoded insertions, in the order of the data.
@@ -59,7 +61,7 @@ struct UnreadRows {
     generated: Vec<(usize, IntoIter<Value>)>,
 }
 
-/// The data of a COPY that fires triggers, which takes its rows one by one.
+/// The data of a COPY that takes its rows one by one, for its triggers or its late defaults.
 pub(crate) struct CopyInput {
     target: Target,
     source: Box<dyn CopySource>,
@@ -124,9 +126,14 @@ impl DmlExecution<'_> {
         self.load(&target, &mut *source).await
     }
 
-    /// Asks the client for the rows of a COPY that fires triggers. Errors: as `copy`.
-    pub(crate) fn open_copy(&self, copy: &CopyFrom, began_writing: &AtomicBool) -> Result<CopyInput> {
-        let target = self.copy_target(copy)?;
+    /// Asks the client for the rows of a COPY that takes them one by one. Errors: as `copy`.
+    pub(crate) fn open_copy(
+        &self,
+        copy: &CopyFrom,
+        late_defaults: Vec<usize>,
+        began_writing: &AtomicBool,
+    ) -> Result<CopyInput> {
+        let target = Target { late_defaults, ..self.copy_target(copy)? };
         let source = self.request_data(&target, began_writing)?;
         Ok(CopyInput { target, source, unread: UnreadRows::default() })
     }
@@ -136,9 +143,14 @@ impl DmlExecution<'_> {
         let CopyInput { target, source, unread } = input;
         loop {
             while let Some(line) = unread.lines.next() {
-                let mut row = target.constant_defaults();
-                let is_accepted = unread.fill(target, &mut row).and_then(|()| target.accepts(&row));
-                if is_accepted.map_err(|error| error.with_context(line_context(&target.layout.table.name, line)))? {
+                let (table, mut row) = (&target.layout.table, target.constant_defaults());
+                let at_line = |error: Error| error.with_context(line_context(&table.name, line));
+                unread.fill(target, &mut row).map_err(at_line)?;
+                for &position in &target.late_defaults {
+                    let mut values = self.defaults(table, position, 1).await.map_err(at_line)?;
+                    row[position] = values.pop().unwrap_or(Value::Null);
+                }
+                if target.accepts(&row).map_err(at_line)? {
                     return Ok(Some((line, row)));
                 }
             }
@@ -180,7 +192,7 @@ impl DmlExecution<'_> {
             Distribution::Sharded { tier, .. } => schema.bucket_count(tier).unwrap_or(0),
             Distribution::Global => 0,
         };
-        Ok(Target { layout: Layout::new(table), bucket_count, columns, condition })
+        Ok(Target { layout: Layout::new(table), bucket_count, columns, condition, late_defaults: Vec::new() })
     }
 
     async fn load(&self, target: &Target, source: &mut dyn CopySource) -> Result<u64> {
@@ -224,7 +236,8 @@ impl DmlExecution<'_> {
     async fn with_generated_values(&self, target: &Target, rows: CopyRows) -> Result<UnreadRows> {
         let (table, mut generated) = (&target.layout.table, Vec::new());
         for (position, column) in table.columns.iter().enumerate() {
-            if column.generated.is_some() && !rows.lines.is_empty() && !target.columns.contains(&position) {
+            let is_early = !target.columns.contains(&position) && !target.late_defaults.contains(&position);
+            if column.generated.is_some() && !rows.lines.is_empty() && is_early {
                 generated.push((position, self.defaults(table, position, rows.lines.len()).await?.into_iter()));
             }
         }

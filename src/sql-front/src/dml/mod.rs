@@ -58,7 +58,7 @@ pub(super) use parts::{ChangedKeys, PendingWrites};
 pub(super) use projection::RowFrame;
 pub(super) use retries::Retries;
 pub(super) use returning::Returning;
-pub(super) use row_by_row::{LateInputs, RowByRow};
+pub(super) use row_by_row::{LateInputs, RowByRow, late_defaults};
 pub(super) use select::{TargetRowsQuery, add_columns_read, keep_first_of_each, query_of};
 pub(super) use whole_rows::{ConflictAction, EvaluatedInsert, LockedRows, TargetRow, change_between};
 

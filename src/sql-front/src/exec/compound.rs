@@ -35,7 +35,7 @@ impl Execution<'_> {
     ) -> Result<StatementResult> {
         let order = compound.order();
         self.check_unused_queries(compound, &order)?;
-        if fires_triggers(statement, &*self.cluster.schema()) {
+        if fires_triggers(statement, &*self.cluster.schema()) || self.has_split_action(compound)? {
             return self.run_compound_with_triggers(statement, compound, &order, check).await;
         }
         let tables = tables_of(statement, &*self.cluster.schema())?;
@@ -55,6 +55,21 @@ impl Execution<'_> {
                 Err(error) => retries.check(error)?,
             }
         }
+    }
+
+    /// Whether the VOLATILE functions of an action of a MERGE must see its earlier rows.
+    fn has_split_action(&self, compound: &Compound) -> Result<bool> {
+        let schema = self.cluster.schema();
+        if !compound.is_merge || !schema.has_routines() {
+            return Ok(false);
+        }
+        let definitions = Definitions::new(compound, &*schema);
+        for at in (0..compound.parts.len()).filter(|at| compound.parts[*at].is_change()) {
+            if self.split_of(&definitions.statement(at)?).is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Resolves the names in the queries that do not run.

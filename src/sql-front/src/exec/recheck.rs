@@ -12,9 +12,8 @@
 use super::Execution;
 use super::compound::tables_of;
 use super::row_arrays::RowArrays;
-use crate::dml::{
-    DmlExecution, DmlResult, Retries, RowByRow, RowCheck, TargetRowsQuery, as_scanned, declared_sql_type,
-};
+use super::triggers::Change;
+use crate::dml::{DmlExecution, DmlResult, Retries, RowCheck, TargetRowsQuery, as_scanned, declared_sql_type};
 use crate::names::Relation;
 use crate::statement::Statement;
 use crate::triggered::fires_triggers;
@@ -59,12 +58,9 @@ impl Execution<'_> {
 
     /// Executes an INSERT, UPDATE or DELETE.
     pub(super) async fn run_change(&self, statement: &Statement, check: RowCheck<'_>) -> Result<DmlResult> {
-        let split = RowByRow::of(statement, &self.dml_execution(statement), &*self.cluster.schema()).map(Box::new);
-        if let Some(split) = split {
-            return self.run_row_by_row(&split, check).await;
-        }
-        if fires_triggers(statement, &*self.cluster.schema()) {
-            return self.run_change_with_triggers(statement, check).await;
+        let split = self.split_of(statement).map(Box::new);
+        if split.is_some() || fires_triggers(statement, &*self.cluster.schema()) {
+            return self.run_change_with_triggers(Change::new(statement, split.as_deref()), check).await;
         }
         let (dml, began_writing) = (self.dml_execution(statement), &self.context.began_writing);
         if !matches!(statement, Statement::Insert(_)) {

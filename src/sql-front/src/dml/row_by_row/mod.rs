@@ -21,7 +21,7 @@ use crate::locking::fixed_keys;
 use crate::names::NameResolver;
 use crate::params::substitute;
 use crate::statement::returning::ExtraColumn;
-use crate::statement::{Insert, InsertSource, OnConflict, Statement, Update};
+use crate::statement::{CopyFrom, Insert, InsertSource, OnConflict, Statement, Update};
 use inputs::{INPUTS_RELATION, input_name, take_late_items};
 use model::{Column, ColumnType, Result, Table, Value};
 use readers::Readers;
@@ -104,6 +104,16 @@ impl RowByRow {
     }
 }
 
+/// The columns that a COPY leaves out, and whose defaults must see its earlier rows.
+pub(crate) fn late_defaults(copy: &CopyFrom, schema: &dyn Schema) -> Vec<usize> {
+    let is_possible = !copy.columns.is_empty() && schema.has_routines() && schema.supports_format_14();
+    let Some(table) = schema.table(&copy.table.text).filter(|_| is_possible) else { return Vec::new() };
+    let mut readers = Readers::new(&table, schema);
+    let is_omitted = |column: &Column| copy.columns.iter().all(|named| named.text != column.name);
+    let is_late = |at: &usize| is_omitted(&table.columns[*at]) && readers.is_read_by_default(&table.columns[*at]);
+    table.visible_positions().filter(is_late).collect()
+}
+
 fn expr_of(item: &SelectItem) -> Option<&Expr> {
     match item {
         SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
@@ -164,7 +174,10 @@ fn split_update(update: &Update, table: &Table, readers: &mut Readers<'_>) -> Op
     let values = update.assignments.iter().enumerate().filter_map(|(at, (_, value))| Some((at, value.as_ref()?)));
     let late = values.filter(|(_, value)| readers.is_late(value) && reads_only_its_row(value));
     let late: Vec<LateValue> = late.map(|(at, value)| (at, value.clone())).collect();
-    if late.is_empty() {
+    let mut defaults = update.assignments.iter().filter(|(_, value)| value.is_none());
+    let mut is_late_default =
+        |name: &str| table.column_position(name).is_some_and(|at| readers.is_read_by_default(&table.columns[at]));
+    if late.is_empty() && !defaults.any(|(name, _)| is_late_default(&name.text)) {
         return None;
     }
     let from = vec![parts::table(&[PUBLIC_SCHEMA, &table.name], qualifier)];
@@ -212,7 +225,8 @@ impl DmlExecution<'_> {
             Column::new(input_name(at), digits.adjust(ty.unwrap_or(ColumnType::Text)), true)
         });
         let columns = columns.collect();
-        evaluated.given = rows.into_iter().map(|row| row.into_iter().map(Some).collect()).collect();
+        let given = |(at, value): (usize, Value)| (!insert.default_positions.contains(&at)).then_some(value);
+        evaluated.given = rows.into_iter().map(|row| row.into_iter().enumerate().map(given).collect()).collect();
         self.apply_dialect(table, &evaluated.columns, &mut evaluated.given)?;
         Ok((evaluated, LateInputs { columns, rows: inputs }))
     }

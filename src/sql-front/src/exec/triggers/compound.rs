@@ -1,12 +1,12 @@
-//! Runs a MERGE, or a WITH that changes rows, that fires triggers.
+//! Runs a MERGE, or a WITH that changes rows, that fires triggers. Also a MERGE whose functions must see its rows.
 //!
 //! The parts read one snapshot, as in `exec::compound`. But the RETURNING of a part depends on its BEFORE triggers, so
 //! each part locks its rows and fires those before the next is computed. The AFTER triggers of all parts fire at the
 //! end. If a row has changed before it was locked, only that part is computed again, in a new snapshot.
 
 use super::firing::Firing;
-use super::statements::ComputedChange;
-use crate::dml::{DmlResult, Retries, RowCheck};
+use super::statements::{Change, ComputedChange};
+use crate::dml::{DmlResult, Retries, RowByRow, RowCheck};
 use crate::exec::Execution;
 use crate::exec::compound::{RETRIES_MAX, tables_of};
 use crate::statement::compound::Definitions;
@@ -72,10 +72,17 @@ impl Firing<'_> {
     async fn run_together(&mut self, statements: &[Statement], kind: PartKind) -> Result<DmlResult> {
         statements.iter().try_for_each(|statement| self.check_reads_unwritten(statement))?;
         let (execution, mut retries) = (self.execution, Retries::new(RETRIES_MAX));
+        // The later parts of a WITH must not see the rows of this one.
+        let split = |statement| (kind == PartKind::MergeAction).then(|| execution.split_of(statement)).flatten();
+        let splits: Vec<Option<RowByRow>> = statements.iter().map(split).collect();
+        let mut changes = Vec::with_capacity(statements.len());
+        for (statement, split) in statements.iter().zip(&splits) {
+            changes.push(Change::new(statement, split.as_ref()));
+        }
         let calls = execution.context.call.effects.mark();
         loop {
-            match self.compute_together(statements, kind).await {
-                Ok(computed) => return self.run_changes(statements, computed).await,
+            match self.compute_together(&changes, kind).await {
+                Ok(computed) => return self.run_changes(&changes, computed).await,
                 Err(error) if error.code == Code::Conflict => retries.check(error)?,
                 Err(error) => return Err(error),
             }
@@ -85,13 +92,13 @@ impl Firing<'_> {
     }
 
     /// Errors: `Conflict` if a row has changed before it was locked.
-    async fn compute_together(&self, statements: &[Statement], kind: PartKind) -> Result<Vec<ComputedChange>> {
+    async fn compute_together(&self, changes: &[Change<'_>], kind: PartKind) -> Result<Vec<ComputedChange>> {
         let (execution, mut earlier, mut computed) = (self.execution, self.changed.clone(), Vec::new());
         earlier.is_merging = kind == PartKind::MergeAction;
-        for statement in statements {
+        for &Change { statement, split } in changes {
             let dml = execution.dml_execution(statement);
             if let Statement::Insert(insert) = statement {
-                computed.push(ComputedChange::Insert(Box::new(dml.evaluate_insert(insert).await?)));
+                computed.push(ComputedChange::of_insert(&dml, insert, split).await?);
                 continue;
             }
             let target = dml.target_rows_query(statement, &*execution.cluster.schema())?;

@@ -145,15 +145,19 @@ impl Firing<'_> {
     }
 
     /// Inserts the rows that the client sends, up to the AFTER triggers. Returns their number.
-    pub async fn copy_rows(&mut self, dml: &DmlExecution<'_>, copy: &CopyFrom) -> Result<u64> {
-        let execution = self.execution;
-        let mut input = dml.open_copy(copy, &execution.context.began_writing)?;
+    /// `late` is the result of `late_defaults`.
+    pub async fn copy_rows(&mut self, dml: &DmlExecution<'_>, copy: &CopyFrom, late: Vec<usize>) -> Result<u64> {
+        let (execution, is_row_by_row) = (self.execution, !late.is_empty());
+        let mut input = dml.open_copy(copy, late, &execution.context.began_writing)?;
         let event = TableEvent { table: Arc::clone(input.table()), event: TriggerEvent::Insert, assigned: Vec::new() };
         let triggers = EventTriggers::new(&event, &*execution.cluster.schema());
         self.begin_event(&triggers).await?;
         let mut unwritten = 0;
         while let Some((line, row)) = dml.next_copied_row(&mut input).await? {
-            let changed = self.change_row(&triggers, insertion(row)).await;
+            let mut changed = self.change_row(&triggers, insertion(row)).await;
+            if is_row_by_row && changed.is_ok() {
+                changed = self.flush().await;
+            }
             changed.map_err(|error| error.with_context(line_context(&event.table.name, line)))?;
             unwritten += 1;
             if unwritten == COPY_BATCH_ROWS {

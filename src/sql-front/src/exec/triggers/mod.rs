@@ -20,10 +20,11 @@ mod row_by_row;
 mod statements;
 mod truncate;
 
+pub(super) use statements::Change;
 pub(super) use truncate::{check_truncation_fires_none, is_truncation_with_triggers};
 
 use super::Execution;
-use crate::dml::{DmlResult, RowCheck};
+use crate::dml::{DmlResult, RowByRow, RowCheck, late_defaults};
 use crate::statement::{CopyFrom, Statement};
 use crate::triggered::{events_with_triggers, fires_triggers};
 use firing::Firing;
@@ -33,21 +34,26 @@ use sql_cluster::{Schema, matching_triggers};
 use statements::ComputedChange;
 
 impl Execution<'_> {
-    /// Executes an INSERT, UPDATE or DELETE for which `fires_triggers` holds.
+    /// See `RowByRow::of`.
+    pub(super) fn split_of(&self, statement: &Statement) -> Option<RowByRow> {
+        RowByRow::of(statement, &self.dml_execution(statement), &*self.cluster.schema())
+    }
+
+    /// Executes a change that is split, or for which `fires_triggers` holds.
     pub(super) fn run_change_with_triggers<'s>(
         &'s self,
-        statement: &'s Statement,
+        change: Change<'s>,
         check: RowCheck<'s>,
     ) -> BoxFuture<'s, Result<DmlResult>> {
         Box::pin(async move {
-            let mut firing = Firing::begin(self).await?;
+            let (mut firing, statement) = (Firing::begin(self).await?, change.statement);
             let computed = match statement {
                 Statement::Insert(insert) => {
-                    ComputedChange::Insert(Box::new(self.dml_execution(statement).evaluate_insert(insert).await?))
+                    ComputedChange::of_insert(&self.dml_execution(statement), insert, change.split).await?
                 }
                 _ => Box::pin(locks::lock_rows_of(self, statement)).await?,
             };
-            let result = firing.run_changes(std::slice::from_ref(statement), vec![computed]).await?;
+            let result = firing.run_changes(&[change], vec![computed]).await?;
             result.returned.iter().try_for_each(check)?;
             firing.finish().await.map(|()| result)
         })
@@ -56,11 +62,12 @@ impl Execution<'_> {
     /// Executes `statement`, which is this COPY FROM, with or without triggers. Returns the number of inserted rows.
     pub(super) async fn run_copy(&self, statement: &Statement, copy: &CopyFrom) -> Result<u64> {
         let dml = self.dml_execution(statement);
-        if !fires_triggers(statement, &*self.cluster.schema()) {
+        let late = late_defaults(copy, &*self.cluster.schema());
+        if late.is_empty() && !fires_triggers(statement, &*self.cluster.schema()) {
             return dml.copy(copy, &self.context.began_writing).await;
         }
         let mut firing = Firing::begin(self).await?;
-        let count = Box::pin(firing.copy_rows(&dml, copy)).await?;
+        let count = Box::pin(firing.copy_rows(&dml, copy, late)).await?;
         Box::pin(firing.finish()).await.map(|()| count)
     }
 }

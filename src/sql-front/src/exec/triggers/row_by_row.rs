@@ -4,46 +4,28 @@
 //! the same steps, and writes each row before it computes the next.
 
 use super::firing::{Firing, ReturnedRows, compare_old_keys};
-use super::locks::lock_rows_of;
 use super::statements::{ComputedChange, StatementTriggers};
-use crate::dml::{
-    DmlExecution, DmlResult, EvaluatedInsert, LateInputs, RowByRow, RowCheck, TargetRow, TargetRowsQuery,
-};
-use crate::exec::Execution;
-use crate::statement::Statement;
-use futures::future::BoxFuture;
+use crate::dml::{DmlExecution, EvaluatedInsert, LateInputs, RowByRow, TargetRow, TargetRowsQuery};
 use model::Result;
 use sql_cluster::result::RowSet;
 
-impl Execution<'_> {
-    pub(in crate::exec) fn run_row_by_row<'s>(
-        &'s self,
-        split: &'s RowByRow,
-        check: RowCheck<'s>,
-    ) -> BoxFuture<'s, Result<DmlResult>> {
-        Box::pin(async move {
-            let (mut firing, statement) = (Firing::begin(self).await?, &split.statement);
-            let dml = self.dml_execution(statement);
-            let (computed, inputs) = match statement {
-                Statement::Insert(insert) => {
-                    let (insert, inputs) = Box::pin(dml.evaluate_early_values(insert, split)).await?;
-                    (ComputedChange::Insert(Box::new(insert)), inputs)
-                }
-                _ => (Box::pin(lock_rows_of(self, statement)).await?, LateInputs::default()),
-            };
-            let triggers = firing.triggers_of(std::slice::from_ref(statement), std::slice::from_ref(&computed));
-            firing.begin_events(&triggers).await?;
-            let mut steps = Steps { firing: &mut firing, dml: &dml, split, triggers: &triggers, returned: None };
-            match computed {
-                ComputedChange::Insert(insert) => Box::pin(steps.insert(*insert, &inputs)).await?,
-                ComputedChange::Existing(target, rows) => Box::pin(steps.change(&target, rows)).await?,
-            }
-            let returned = steps.returned;
-            firing.end_events(&triggers);
-            let result = DmlResult { count: firing.count, returned };
-            result.returned.iter().try_for_each(check)?;
-            firing.finish().await.map(|()| result)
-        })
+impl Firing<'_> {
+    /// Computes the late values of each row, and writes it. Returns the rows of RETURNING.
+    pub async fn write_row_by_row(
+        &mut self,
+        dml: &DmlExecution<'_>,
+        triggers: &StatementTriggers,
+        split: &RowByRow,
+        computed: ComputedChange,
+    ) -> Result<Option<RowSet>> {
+        // The functions see the earlier actions of a MERGE too.
+        self.flush().await?;
+        let mut steps = Steps { firing: self, dml, split, triggers, returned: None };
+        match computed {
+            ComputedChange::Insert(insert, inputs) => Box::pin(steps.insert(*insert, &inputs)).await?,
+            ComputedChange::Existing(target, rows) => Box::pin(steps.change(&target, rows)).await?,
+        }
+        Ok(steps.returned)
     }
 }
 

@@ -2,8 +2,10 @@
 
 use super::events::EventTriggers;
 use super::firing::{Firing, ReturnedRows, compare_old_keys};
-use crate::dml::{DmlExecution, DmlResult, EvaluatedInsert, Returning, TargetRow, TargetRowsQuery};
-use crate::statement::Statement;
+use crate::dml::{
+    DmlExecution, DmlResult, EvaluatedInsert, LateInputs, Returning, RowByRow, TargetRow, TargetRowsQuery,
+};
+use crate::statement::{Insert, Statement};
 use crate::triggered::{TableEvent, own_events};
 use model::trigger::TriggerEvent;
 use model::{Error, Result, Table};
@@ -12,17 +14,39 @@ use std::sync::Arc;
 /// The order of the BEFORE STATEMENT triggers of a statement with several events. The AFTER ones fire in reverse.
 const EVENT_ORDER: [TriggerEvent; 3] = [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete];
 
+/// An INSERT, UPDATE or DELETE.
+#[derive(Clone, Copy)]
+pub(in crate::exec) struct Change<'s> {
+    /// It lacks the late values of `split`.
+    pub statement: &'s Statement,
+    pub split: Option<&'s RowByRow>,
+}
+
+impl<'s> Change<'s> {
+    pub fn new(written: &'s Statement, split: Option<&'s RowByRow>) -> Self {
+        Self { statement: split.map_or(written, |split| &split.statement), split }
+    }
+}
+
 /// A statement whose query has run.
 pub(super) enum ComputedChange {
-    Insert(Box<EvaluatedInsert>),
+    Insert(Box<EvaluatedInsert>, LateInputs),
     /// An UPDATE or DELETE, with its locked rows.
     Existing(Box<TargetRowsQuery>, Vec<TargetRow>),
 }
 
 impl ComputedChange {
+    pub async fn of_insert(dml: &DmlExecution<'_>, insert: &Insert, split: Option<&RowByRow>) -> Result<Self> {
+        let (insert, inputs) = match split {
+            Some(split) => Box::pin(dml.evaluate_early_values(insert, split)).await?,
+            None => (dml.evaluate_insert(insert).await?, LateInputs::default()),
+        };
+        Ok(Self::Insert(Box::new(insert), inputs))
+    }
+
     fn table(&self) -> &Arc<Table> {
         match self {
-            Self::Insert(insert) => &insert.table,
+            Self::Insert(insert, _) => &insert.table,
             Self::Existing(target, _) => &target.table,
         }
     }
@@ -44,15 +68,19 @@ impl StatementTriggers {
 
 impl Firing<'_> {
     /// Runs one statement, or the actions of a MERGE, up to the AFTER triggers. `computed` has an item for each.
-    pub async fn run_changes(&mut self, statements: &[Statement], computed: Vec<ComputedChange>) -> Result<DmlResult> {
-        let (execution, triggers) = (self.execution, self.triggers_of(statements, &computed));
+    pub async fn run_changes(&mut self, changes: &[Change<'_>], computed: Vec<ComputedChange>) -> Result<DmlResult> {
+        let (execution, triggers) = (self.execution, self.triggers_of(changes, &computed));
         self.begin_events(&triggers).await?;
         let mut returned = None;
         self.count = 0;
-        for (statement, change) in statements.iter().zip(computed) {
-            let dml = execution.dml_execution(statement);
-            match change {
-                ComputedChange::Insert(mut insert) => {
+        for (change, computed) in changes.iter().zip(computed) {
+            let dml = execution.dml_execution(change.statement);
+            if let Some(split) = change.split {
+                returned = Box::pin(self.write_row_by_row(&dml, &triggers, split, computed)).await?;
+                continue;
+            }
+            match computed {
+                ComputedChange::Insert(mut insert, _) => {
                     self.returned = insert.returning.is_some().then(ReturnedRows::default);
                     Box::pin(self.insert_rows(&dml, &triggers, &mut insert)).await?;
                     if let Some(returning) = &insert.returning {
@@ -74,23 +102,23 @@ impl Firing<'_> {
         Ok(DmlResult { count: self.count, returned })
     }
 
-    pub async fn begin_events(&mut self, triggers: &StatementTriggers) -> Result<()> {
+    async fn begin_events(&mut self, triggers: &StatementTriggers) -> Result<()> {
         for of_event in &triggers.0 {
             self.begin_event(of_event).await?;
         }
         Ok(())
     }
 
-    pub fn end_events(&mut self, triggers: &StatementTriggers) {
+    fn end_events(&mut self, triggers: &StatementTriggers) {
         for of_event in triggers.0.iter().rev() {
             self.queue.end_event(of_event);
         }
     }
 
-    pub fn triggers_of(&self, statements: &[Statement], computed: &[ComputedChange]) -> StatementTriggers {
+    fn triggers_of(&self, changes: &[Change<'_>], computed: &[ComputedChange]) -> StatementTriggers {
         let mut events: Vec<TableEvent> = Vec::new();
-        for (statement, change) in statements.iter().zip(computed) {
-            for event in own_events(statement, change.table()) {
+        for (change, computed) in changes.iter().zip(computed) {
+            for event in own_events(change.statement, computed.table()) {
                 match events.iter_mut().find(|known| known.event == event.event) {
                     Some(known) => known.assigned.extend(event.assigned),
                     None => events.push(event),

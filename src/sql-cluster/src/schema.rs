@@ -17,6 +17,7 @@ use pgcatalog::relations::Relation;
 use postgres::dialect::Dialect;
 use postgres::session::ClientSession;
 use postgres::types::Type;
+use postgres::values::Style;
 use postgres::variables::split_names;
 use sharding::OwnedRange;
 use sqlparser::ast::Query;
@@ -354,6 +355,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     /// The dialect of that session.
     fn dialect(&self) -> Option<Dialect> {
         self.client_session().map(|client| client.variables().current().dialect())
+    }
+    /// The caller's settings for the text of values.
+    fn style(&self) -> Style {
+        self.client_session().map(|client| client.variables().current().style()).unwrap_or_default()
     }
     /// The caller's time zone.
     fn time_zone(&self) -> TimeZone {

@@ -50,6 +50,11 @@ pub trait RowStream: Send {
         types.map(|(ty, column)| if column.ty.is_padded() { ty } else { ty.map(with_all_digits) }).collect()
     }
 
+    /// Whether a column is an `int2vector` or an `oidvector`, which is stored as an array but has another text.
+    fn is_vector(&self, _column: usize) -> bool {
+        false
+    }
+
     /// Appends the next batch of rows to `out`, each as a MessagePack array in the client format. Returns the number of
     /// rows; None at the end.
     async fn next_encoded(&mut self, out: &mut Vec<u8>) -> Result<Option<usize>>;

@@ -278,6 +278,11 @@ pub fn is_plain_operand(operand: &Expr) -> bool {
     }
 }
 
+/// Whether a field is an `int2vector` or an `oidvector`.
+pub fn is_vector(field: &Field) -> bool {
+    matches!(field.metadata().get(POSTGRES_TYPE_MARK).map(String::as_str), Some("22" | "30"))
+}
+
 /// Turns -0.0 into 0.0. DataFusion distinguishes them in sorts, ranks and distinct counts, and SQL does not. So this is
 /// applied to all input floats, and to results of computations that may give -0.0.
 pub fn normalize_zero(value: f64) -> f64 {

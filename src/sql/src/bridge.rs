@@ -12,7 +12,7 @@ use sql_front::exec::slots::{QuerySlot, QuerySlots};
 use sql_front::queries::{QueryEngine, QueryRequest, RowStream};
 use sql_functions::errors::from_datafusion_error;
 use sql_functions::limits::value_size::rows_within_copy_limit;
-use sql_functions::types::stored_type;
+use sql_functions::types::{is_vector, stored_type};
 use sql_syntax::parameter::Parameters;
 use sql_syntax::server_functions::has_side_effects_without_from;
 use sqlparser::ast::{DataType, Query};
@@ -275,6 +275,10 @@ impl RowStream for Batches {
     fn stored_types(&self) -> Vec<Option<ColumnType>> {
         let stored = |field: &FieldRef| stored_type(field);
         self.output.schema.fields().iter().map(stored).collect()
+    }
+
+    fn is_vector(&self, column: usize) -> bool {
+        self.output.schema.fields().get(column).is_some_and(|field| is_vector(field))
     }
 
     async fn next_encoded(&mut self, out: &mut Vec<u8>) -> Result<Option<usize>> {

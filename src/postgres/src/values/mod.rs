@@ -77,6 +77,13 @@ impl Style {
         Self { encoding, ..self }
     }
 
+    /// Whether floats, bytes and intervals are printed as in a session that has set nothing.
+    pub fn has_default_formats(&self) -> bool {
+        self.extra_float_digits > 0
+            && self.bytea_output == ByteaOutput::Hex
+            && self.interval_style == IntervalStyle::Postgres
+    }
+
     /// Whether a value's bytes are text that needs a conversion. A binary array converts its elements one by one.
     #[inline]
     fn converts(&self, ty: Type, format: Format) -> bool {

@@ -9,7 +9,7 @@ use super::{
 };
 use super::{write_digits, write_formatted};
 use crate::encoding::Encoding;
-use crate::types::{Field, Format, Type};
+use crate::types::{Field, Format, MODIFIER_OFFSET, Type};
 use model::interval::{self, IntervalUnitName};
 use model::msgpack::Reader;
 use model::{Code, Decimal, Error, Result, Value};
@@ -76,9 +76,10 @@ pub fn write_field(
     style: &Style,
     out: &mut Vec<u8>,
 ) -> Result<bool> {
-    if field.is_padded && is_array_next(reader) {
-        let mut encoded = Vec::new();
-        without_padding(reader.value()?).write_external(&mut encoded);
+    if (field.is_padded || field.ty == Type::BPCHAR_ARRAY) && is_array_next(reader) {
+        let (mut encoded, stored) = (Vec::new(), reader.value()?);
+        let array = if field.is_padded { without_padding(stored) } else { with_spaces(stored, field.modifier) };
+        array.write_external(&mut encoded);
         return write_value(&mut Reader::new(&encoded), field.ty, format, style, out);
     }
     // Only a decimal can have padding to remove. These bytes begin a MessagePack extension, which encodes it.
@@ -87,6 +88,19 @@ pub fn write_field(
     }
     let value = without_padding(reader.value()?);
     Writer { ty: field.ty, format, style, out }.value(&value).map(|()| true)
+}
+
+/// An array of CHAR(n) is stored without the padding of its elements.
+fn with_spaces(value: Value, modifier: i32) -> Value {
+    match value {
+        Value::Text(text) => {
+            let length = usize::try_from(modifier - MODIFIER_OFFSET).unwrap_or(0);
+            let missing = length.saturating_sub(text.chars().count());
+            Value::Text(text + &" ".repeat(missing))
+        }
+        Value::Array(items) => Value::Array(items.into_iter().map(|item| with_spaces(item, modifier)).collect()),
+        other => other,
+    }
 }
 
 fn without_padding(value: Value) -> Value {

@@ -46,7 +46,7 @@ mod wide_numbers;
 pub(super) use arbiter::{Arbiter, changed_twice_error};
 pub use attempts::Attempts;
 pub(super) use by_key::{KeyedChange, KeyedSelect};
-pub(super) use casts::{SourceCasts, TargetTypes, target_types};
+pub(super) use casts::{SourceCasts, TargetTypes, has_styles, needs_typed_cast, target_types, typed_cast};
 pub(super) use conflict::{ChangedRow, ConflictUpdate, conditional_update, insert_change, inserts_for_absent_rows};
 pub(super) use defaults::{
     DefaultInputs, apply_time_zone, check_complete_row, coerce_given_values, merged_rows, missing_defaults, sequence_of,
@@ -247,13 +247,14 @@ impl DmlExecution<'_> {
             |(column, ty): (&ResultColumn, _)| if column.ty == ResultType::ANY_CHAR { Some(ANY_CHAR) } else { ty };
         let sources: Vec<_> = columns.iter().zip(stream.stored_types()).map(source).collect();
         let uses_binder = self.cluster.schema().uses_binder();
-        let casts = SourceCasts::of_query(&sources, targets, &*self.cluster.schema());
+        let casts = SourceCasts::of_query(&sources, targets, &*self.cluster.schema())
+            .with_vectors(|column| stream.is_vector(column));
         while let Some(mut batch) = stream.next_values().await? {
             if uses_binder {
                 batch.iter_mut().try_for_each(|row| wide_numbers::round_row(row, &sources, targets))?;
             }
-            batch.iter_mut().try_for_each(|row| casts.apply(row))?;
             batch.iter_mut().try_for_each(|row| parse_timestamptz_columns(row, &columns, self.zone))?;
+            batch.iter_mut().try_for_each(|row| casts.apply(row))?;
             rows.extend(batch);
             self.check_row_count(rows.len())?;
         }

@@ -28,7 +28,6 @@ use sql_syntax::walk::{self, ReadingVisitor};
 use sql_syntax::{fold_case, literal};
 use sqlparser::ast::{self, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, SelectItem};
 use std::sync::{Arc, OnceLock};
-use zones::TimeZone;
 
 /// The functions that read the state of a session or of a statement, which a program does not have.
 const SESSION_FUNCTIONS: [&str; 6] =
@@ -42,18 +41,18 @@ pub(crate) struct Inputs {
 }
 
 impl Inputs {
-    pub fn read<'i>(inputs: impl IntoIterator<Item = &'i Input>, variables: &[Datum], zone: TimeZone) -> Result<Self> {
-        Self::collect(inputs.into_iter().map(|input| read_input(input, variables, zone)))
+    pub fn read<'i>(inputs: impl IntoIterator<Item = &'i Input>, variables: &[Datum], style: &Style) -> Result<Self> {
+        Self::collect(inputs.into_iter().map(|input| read_input(input, variables, style)))
     }
 
     /// Like `read`, for the binder, which takes a NUMERIC with all its digits.
     pub fn read_exact<'i>(
         inputs: impl IntoIterator<Item = &'i Input>,
         variables: &[Datum],
-        zone: TimeZone,
+        style: &Style,
     ) -> Result<Self> {
         Self::collect(inputs.into_iter().map(|input| {
-            let scalar = read_exact_input(input, variables, zone)?;
+            let scalar = read_exact_input(input, variables, style)?;
             // Only the elements of an array can be padded.
             let has_own_scale = scalar.ty == PLAIN_NUMERIC && !matches!(input, Input::Element { .. });
             Ok(if has_own_scale { Scalar { ty: EXACT_NUMERIC, ..scalar } } else { scalar })
@@ -112,13 +111,13 @@ pub(crate) fn stored_value<'v>(input: &Input, variables: &'v [Datum]) -> Result<
     found.ok_or_else(missing_variable)
 }
 
-pub(crate) fn read_input(input: &Input, variables: &[Datum], zone: TimeZone) -> Result<Scalar> {
-    narrowed(read_exact_input(input, variables, zone)?)
+pub(crate) fn read_input(input: &Input, variables: &[Datum], style: &Style) -> Result<Scalar> {
+    narrowed(read_exact_input(input, variables, style)?)
 }
 
-pub(crate) fn read_exact_input(input: &Input, variables: &[Datum], zone: TimeZone) -> Result<Scalar> {
+pub(crate) fn read_exact_input(input: &Input, variables: &[Datum], style: &Style) -> Result<Scalar> {
     let integer = |input: &Input| -> Result<Option<i64>> {
-        Ok(if let Value::Integer(number) = read_input(input, variables, zone)?.value { Some(number) } else { None })
+        Ok(if let Value::Integer(number) = read_input(input, variables, style)?.value { Some(number) } else { None })
     };
     let bigint =
         |number: Option<i64>| Scalar { value: number.map_or(Value::Null, Value::Integer), ty: ColumnType::BigInt };
@@ -146,14 +145,14 @@ pub(crate) fn read_exact_input(input: &Input, variables: &[Datum], zone: TimeZon
             }))
         }
         Input::ArrayOf(element) => {
-            let Scalar { value, ty } = read_input(element, variables, zone)?;
+            let Scalar { value, ty } = read_input(element, variables, style)?;
             Scalar::new(Value::Array(vec![value]), ty.array())
         }
         Input::Empty(ty @ ColumnType::Array(_)) => Scalar::new(Value::Array(Vec::new()), *ty),
         Input::Empty(ty @ ColumnType::Varbinary) => Scalar::new(Value::Bytes(Vec::new()), *ty),
         Input::Empty(ty) => Scalar::new(Value::Text(String::new()), *ty),
         Input::Record(variable, view) => {
-            view_of(variables.get(*variable).and_then(Datum::as_record).ok_or_else(missing_variable)?, *view, zone)?
+            view_of(variables.get(*variable).and_then(Datum::as_record).ok_or_else(missing_variable)?, *view, style)?
         }
     })
 }
@@ -169,13 +168,17 @@ fn measured(array: &Value, measure: Measure) -> Option<i64> {
     }
 }
 
-fn view_of(record: &Record, view: RecordView, zone: TimeZone) -> Result<Scalar> {
+fn view_of(record: &Record, view: RecordView, style: &Style) -> Result<Scalar> {
     let written = |text: Option<String>, ty| Scalar { value: text.map_or(Value::Null, Value::Text), ty };
     let truth = |holds| Scalar::literal(Value::Boolean(holds));
     let mut values = record.values.iter().flatten();
     Ok(match view {
-        RecordView::Text => written(record_text(record, zone)?, ColumnType::Text),
-        RecordView::Json => written(record_json(record, zone)?, ColumnType::Json),
+        RecordView::Text => written(record_text(record, style)?, ColumnType::Text),
+        RecordView::Argument => {
+            let exact = Style { time_zone: style.time_zone, ..Style::default() };
+            written(record_text(record, &exact)?, ColumnType::Text)
+        }
+        RecordView::Json => written(record_json(record, style)?, ColumnType::Json),
         RecordView::IsAbsent => truth(record.values.is_none()),
         RecordView::IsNull => truth(values.all(Value::is_null)),
         RecordView::IsNotNull => truth(record.values.is_some() && !values.any(Value::is_null)),

@@ -170,6 +170,9 @@ impl Procedure {
         } else {
             Rules::of_query(schema).without_binder()
         };
+        if rules.uses_binder() && !schema.style().has_default_formats() {
+            return None;
+        }
         let serves_caller = |script: &Script| script.served_arguments != ServedArguments::None || !schema.uses_binder();
         self.script.as_ref().filter(|script| serves_caller(script) && script.follows(rules))
     }

@@ -13,9 +13,9 @@ use crate::body::datum::{ANY_CHAR, Datum, EXACT_NUMERIC, Scalar, unconstrained_t
 use crate::expand::variables::Input;
 use crate::plain_numeric::PLAIN_NUMERIC;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate};
+use postgres::values::Style;
 use scalar::{Base, Type};
 use std::borrow::Cow;
-use zones::TimeZone;
 
 /// The type that the values of a variable, a parameter or a result have in a tree.
 pub(crate) fn operand_type(stored: ColumnType) -> Type {
@@ -28,7 +28,7 @@ pub(crate) fn input_type(input: &Input, variables: &[Datum]) -> Result<Type> {
         Input::Field { record, position } if is_any_char(variables, *record, *position) => operand_type(ANY_CHAR),
         Input::Variable(_) | Input::Field { .. } => operand_type(stored_value(input, variables)?.1),
         Input::Length { .. } => Type::INT4,
-        _ => operand_type(read_exact_input(input, variables, TimeZone::UTC)?.ty),
+        _ => operand_type(read_exact_input(input, variables, &Style::default())?.ty),
     })
 }
 
@@ -39,12 +39,12 @@ fn is_any_char(variables: &[Datum], record: usize, position: usize) -> bool {
 
 /// The value of an input in a tree. That of a variable or a field is rarely copied.
 #[inline]
-pub(crate) fn input_value<'v>(input: &Input, variables: &'v [Datum], zone: TimeZone) -> Result<Cow<'v, Value>> {
+pub(crate) fn input_value<'v>(input: &Input, variables: &'v [Datum], style: &Style) -> Result<Cow<'v, Value>> {
     if let Input::Variable(_) | Input::Field { .. } = input {
         let (value, ty) = stored_value(input, variables)?;
         return as_operand(Cow::Borrowed(value), ty);
     }
-    let Scalar { value, ty } = read_exact_input(input, variables, zone)?;
+    let Scalar { value, ty } = read_exact_input(input, variables, style)?;
     match input {
         Input::Element { .. } => element_operand(value, ty).map(Cow::Owned),
         _ => as_operand(Cow::Owned(value), ty),

@@ -398,7 +398,7 @@ impl<'a> Frame<'a> {
         if let Some(dialect) = self.body.dialect.filter(|_| postgres::datetime::is_date_or_time(to.ty)) {
             dialect.date_context(style.now_us).prepare_assignment(&mut source.value, to.ty)?;
         }
-        let value = if needs_no_conversion(&source, to) { source.value } else { convert(source, to, style.time_zone)? };
+        let value = if needs_no_conversion(&source, to) { source.value } else { convert(source, to, style)? };
         let (Datum::Record(record), Some(new)) = (&mut self.variables[self.body.new_row], &mut row.new) else {
             return Err(declined());
         };
@@ -428,7 +428,7 @@ struct TreeHost<'a> {
 impl Host for TreeHost<'_> {
     fn parameter(&self, position: usize) -> Result<Cow<'_, Value>> {
         let input = self.parameters.get(position).ok_or_else(declined)?;
-        let value = input_value(input, &self.frame.variables, self.frame.inputs.style.time_zone)?;
+        let value = input_value(input, &self.frame.variables, &self.frame.inputs.style)?;
         budget::charge(light::value::heap_bytes(&value))?;
         Ok(value)
     }

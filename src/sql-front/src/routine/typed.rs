@@ -4,7 +4,7 @@
 //! All others stay plain literals, with which statements on keys are recognised. Without the binder, a BIGINT gets its
 //! CAST only in arithmetic, because the planner needs a literal in window frames and as some arguments of functions.
 
-use crate::dml::SourceCasts;
+use crate::dml::{SourceCasts, needs_typed_cast};
 use crate::expand::calls::arguments_in_from;
 use crate::expand::function::cast;
 use crate::program::variable_of_placeholder;
@@ -35,10 +35,16 @@ pub(crate) fn with_variable_casts(
     {
         walk::change(query, &mut casts)?;
     }
-    // A variable that is assigned directly needs no CAST, because it takes the type of its target.
+    // A variable that is assigned directly rarely needs a CAST, because it takes the type of its target.
     let assigned = walk_statement(inner, &mut casts)?;
     let mut computed = assigned.into_iter().filter(|value| variable_of_placeholder(value).is_none());
     computed.try_for_each(|value| walk::change(value, &mut casts))?;
+    for (value, to) in assigned_to_columns(inner, schema) {
+        let ty = variable_of_placeholder(value).and_then(|at| types.get(at));
+        if let Some(from) = ty.filter(|from| schema.uses_binder() && needs_typed_cast(**from, to)) {
+            *value = cast(value.clone(), *from)?;
+        }
+    }
     Ok(statement)
 }
 

@@ -4,9 +4,9 @@
 
 use crate::body::datum::{EXACT_NUMERIC, Field, Record, RowType, Scalar, plain_type, unconstrained_type};
 use crate::body::raise::display_text;
-use crate::dml::SourceCasts;
+use crate::dml::{SourceCasts, has_styles, needs_typed_cast, typed_cast};
 use crate::plain_numeric::{PADDED_SCALE, PLAIN_NUMERIC};
-use crate::routine::operands::as_operand;
+use crate::routine::operands::{as_operand, operand_type};
 use crate::routine::unpadded;
 use crate::statement::DeclaredType;
 use model::array::ELEMENTS_MAX;
@@ -14,12 +14,12 @@ use model::msgpack::Reader;
 use model::types::TypeSpelling;
 use model::{Code, ColumnType, Decimal, Error, Result, Value, conversion, json, precision, text};
 use postgres::local_time::{convert_for_assignment, format_instant};
-use scalar::Numeric;
+use postgres::values::Style;
 use scalar::call::IntoValue;
 use scalar::numeric::Rounding;
+use scalar::{Numeric, text_format};
 use sql_cluster::result::{ResultColumn, ResultType, RowSet};
 use std::borrow::Cow;
-use zones::TimeZone;
 
 /// The largest scale of a NUMERIC without a precision. The product of two such values still has a type.
 const EXACT_SCALE_MAX: u8 = 18;
@@ -149,27 +149,32 @@ fn rounded(text: &str, scales: &[u8]) -> Result<Decimal> {
 /// Converts a value that is assigned.
 ///
 /// Errors: `WrongType`, `ValueOutOfRange`; those of a domain's constraints.
-pub(crate) fn convert(source: Scalar, to: &DeclaredType, zone: TimeZone) -> Result<Value> {
+pub(crate) fn convert(source: Scalar, to: &DeclaredType, style: &Style) -> Result<Value> {
     let source = narrowed_for(source, to)?;
     let value = match () {
         () if source.value.is_null() => Value::Null,
         () if is_exact(to) => exact_number(source)?,
-        () => precision::fit(cast(source, to.ty, zone)?, to.spelling)?,
+        () => precision::fit(cast(source, to.ty, style)?, to.spelling)?,
     };
     let value = settle(value, to);
     to.domain.as_ref().map_or(Ok(()), |domain| domain.check(&value)).map(|()| value)
 }
 
 /// Applies the assignment cast. As in PL/pgSQL, a value that has none is converted through its text.
-fn cast(source: Scalar, to: ColumnType, zone: TimeZone) -> Result<Value> {
+fn cast(source: Scalar, to: ColumnType, style: &Style) -> Result<Value> {
+    let from = source.ty;
+    if needs_typed_cast(from, to) {
+        let value = as_operand(Cow::Owned(source.value), from)?.into_owned();
+        return text::assignment_cast(typed_cast(value, from, to, style)?, to);
+    }
     let mut row = [source.value];
-    SourceCasts::new(&[Some(source.ty)], &[Some(to)]).apply(&mut row)?;
+    SourceCasts::new(&[Some(from)], &[Some(to)]).apply(&mut row)?;
     let [value] = row;
     let through_text = |value: Value| {
-        let written = output_text(&Scalar { value, ty: source.ty }, zone)?;
+        let written = output_text(&Scalar { value, ty: from }, style)?;
         text::assignment_cast(written.map_or(Value::Null, Value::Text), to)
     };
-    match convert_for_assignment(value, to, zone)? {
+    match convert_for_assignment(value, to, style.time_zone)? {
         value @ (Value::Double(_) | Value::Bytes(_) | Value::Array(_)) if text::is_text(to) => through_text(value),
         value @ (Value::Text(_) | Value::Bytes(_) | Value::Array(_)) => text::assignment_cast(value, to),
         value => match text::assignment_cast(value.clone(), to) {
@@ -196,7 +201,7 @@ fn exact_number(source: Scalar) -> Result<Value> {
 }
 
 /// Converts the fields of a record by position. Missing ones become NULL, and further ones are dropped.
-pub(crate) fn convert_record(record: Record, to: &RowType, zone: TimeZone) -> Result<Record> {
+pub(crate) fn convert_record(record: Record, to: &RowType, style: &Style) -> Result<Record> {
     let Record { ty: from, values } = record;
     let Some(values) = values else { return Ok(Record { ty: Some(to.clone()), values: None }) };
     let (from, mut values) = (from.as_deref().unwrap_or_default(), values.into_iter());
@@ -205,18 +210,18 @@ pub(crate) fn convert_record(record: Record, to: &RowType, zone: TimeZone) -> Re
         let value = values.next().unwrap_or(Value::Null);
         converted.push(match from.get(at) {
             Some(own) if own.ty == field.ty => value,
-            own => convert(Scalar::new(value, own.map_or(ColumnType::Text, |own| own.ty.ty)), &field.ty, zone)?,
+            own => convert(Scalar::new(value, own.map_or(ColumnType::Text, |own| own.ty.ty)), &field.ty, style)?,
         });
     }
     Ok(Record { ty: Some(to.clone()), values: Some(converted) })
 }
 
 /// Builds the record of `ROW(...)`, whose fields are called `f1`, `f2` and so on.
-pub(crate) fn record_of(items: Vec<Scalar>, zone: TimeZone) -> Result<Record> {
+pub(crate) fn record_of(items: Vec<Scalar>, style: &Style) -> Result<Record> {
     let (mut fields, mut values) = (Vec::with_capacity(items.len()), Vec::with_capacity(items.len()));
     for (at, item) in items.into_iter().enumerate() {
         let ty = unconstrained_type(item.ty);
-        values.push(convert(item, &ty, zone)?);
+        values.push(convert(item, &ty, style)?);
         fields.push(Field::new(format!("f{}", at + 1), ty));
     }
     Ok(Record { ty: Some(fields.into()), values: Some(values) })
@@ -284,14 +289,15 @@ pub(crate) fn null_row(ty: &RowType) -> Record {
 }
 
 /// Formats a value as PostgreSQL prints it; None for NULL.
-pub(crate) fn output_text(scalar: &Scalar, zone: TimeZone) -> Result<Option<String>> {
+pub(crate) fn output_text(scalar: &Scalar, style: &Style) -> Result<Option<String>> {
     Ok(Some(match &scalar.value {
         Value::Null => return Ok(None),
         Value::Boolean(truth) => if *truth { "t" } else { "f" }.to_owned(),
-        Value::Bytes(bytes) => bytes.iter().fold("\\x".to_owned(), |text, byte| text + &format!("{byte:02x}")),
-        Value::TimestampTz(instant) => format_instant(*instant, zone, false)?,
+        value if has_styles(scalar.ty) => text_format::write(value, &operand_type(scalar.ty), style)?.into_owned(),
+        value @ Value::Bytes(_) => text_format::write(value, &operand_type(ColumnType::Varbinary), style)?.into_owned(),
+        Value::TimestampTz(instant) => format_instant(*instant, style.time_zone, false)?,
         value @ (Value::Double(_) | Value::Array(_)) => {
-            let local = convert_for_assignment(value.clone(), ColumnType::Text.array(), zone)?;
+            let local = convert_for_assignment(value.clone(), ColumnType::Text.array(), style.time_zone)?;
             display_text(&conversion::convert(local, Some(scalar.ty), ColumnType::Text)?)
         }
         value @ Value::Text(_) if matches!(scalar.ty, ColumnType::Char { .. }) => {
@@ -302,13 +308,13 @@ pub(crate) fn output_text(scalar: &Scalar, zone: TimeZone) -> Result<Option<Stri
 }
 
 /// Formats a record as PostgreSQL prints it, as in `(1,"a b",)`; None for NULL.
-pub(crate) fn record_text(record: &Record, zone: TimeZone) -> Result<Option<String>> {
+pub(crate) fn record_text(record: &Record, style: &Style) -> Result<Option<String>> {
     let Some(values) = &record.values else { return Ok(None) };
     let needs_quotes =
         |text: &str| text.is_empty() || text.contains(|c: char| c.is_whitespace() || "(),\"\\".contains(c));
     let mut fields = Vec::with_capacity(values.len());
     for at in 0..values.len() {
-        fields.push(match output_text(&record.field(at), zone)? {
+        fields.push(match output_text(&record.field(at), style)? {
             Some(text) if needs_quotes(&text) => format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\"")),
             text => text.unwrap_or_default(),
         });
@@ -317,7 +323,7 @@ pub(crate) fn record_text(record: &Record, zone: TimeZone) -> Result<Option<Stri
 }
 
 /// Formats a record as `row_to_json` does; None for NULL.
-pub(crate) fn record_json(record: &Record, zone: TimeZone) -> Result<Option<String>> {
+pub(crate) fn record_json(record: &Record, style: &Style) -> Result<Option<String>> {
     if record.values.is_none() {
         return Ok(None);
     }
@@ -326,18 +332,18 @@ pub(crate) fn record_json(record: &Record, zone: TimeZone) -> Result<Option<Stri
         out.push_str(if at > 0 { "," } else { "" });
         json::write_string(&field.name, &mut out);
         out.push(':');
-        write_json(record.field(at), zone, &mut out)?;
+        write_json(record.field(at), style, &mut out)?;
     }
     Ok(Some(out + "}"))
 }
 
-fn write_json(scalar: Scalar, zone: TimeZone, out: &mut String) -> Result<()> {
+fn write_json(scalar: Scalar, style: &Style, out: &mut String) -> Result<()> {
     let is_plain = match scalar.value {
         Value::Array(items) => {
             out.push('[');
             for (at, value) in items.into_iter().enumerate() {
                 out.push_str(if at > 0 { "," } else { "" });
-                write_json(Scalar { value, ty: scalar.ty.scalar() }, zone, out)?;
+                write_json(Scalar { value, ty: scalar.ty.scalar() }, style, out)?;
             }
             out.push(']');
             return Ok(());
@@ -350,9 +356,9 @@ fn write_json(scalar: Scalar, zone: TimeZone, out: &mut String) -> Result<()> {
     };
     let written = match &scalar.value {
         Value::Boolean(truth) => truth.to_string(),
-        Value::TimestampTz(instant) => format_instant(*instant, zone, true)?,
+        Value::TimestampTz(instant) => format_instant(*instant, style.time_zone, true)?,
         timestamp @ Value::Timestamp(_) => timestamp.to_string().replacen(' ', "T", 1),
-        _ => output_text(&scalar, zone)?.unwrap_or_else(|| "null".to_owned()),
+        _ => output_text(&scalar, style)?.unwrap_or_else(|| "null".to_owned()),
     };
     if is_plain {
         out.push_str(&written)

@@ -4,9 +4,10 @@
 use crate::functions::arrays::build_list_array;
 use crate::functions::{Function, nullable, wrong_types_error};
 use crate::limits::value_size::{check_allocation, with_size_limit};
+use crate::types::is_vector;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array};
 use datafusion::arrow::buffer::OffsetBuffer;
-use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
+use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use sql_syntax::set_functions::SUBSCRIPTS_ARRAY;
@@ -40,10 +41,6 @@ fn array_and_dimension(types: &[DataType]) -> DfResult<Vec<DataType>> {
         }
         _ => wrong_types_error(SUBSCRIPTS_ARRAY),
     }
-}
-
-fn is_vector(field: &Field) -> bool {
-    matches!(field.metadata().get(crate::types::POSTGRES_TYPE_MARK).map(String::as_str), Some("22" | "30"))
 }
 
 /// Returns the length of a dimension, counted from 1; None if the array is NULL or lacks that dimension.

@@ -186,12 +186,12 @@ fn returning(expression: &str, types: &[ColumnType], like: &Routine) -> Routine 
 /// Converts a value to the form in which the caller's queries have those of a type.
 fn stored(value: Scalar, ty: ColumnType, schema: &dyn Schema) -> Result<Value> {
     if !schema.uses_binder() {
-        return as_column(convert(value, &plain_type(ty), schema.time_zone())?, ty);
+        return as_column(convert(value, &plain_type(ty), &schema.style())?, ty);
     }
     let declared = unconstrained_type(ty);
     match exact_value(&value, &declared) {
         Some(number) => Ok(number),
-        None => as_operand(Cow::Owned(convert(value, &declared, schema.time_zone())?), ty).map(Cow::into_owned),
+        None => as_operand(Cow::Owned(convert(value, &declared, &schema.style())?), ty).map(Cow::into_owned),
     }
 }
 

@@ -212,5 +212,5 @@ fn bind_condition(text: &str, table: &Table, trigger: &Trigger, schema: &dyn Sch
         };
         return Err(Error::precise(Code::InvalidStatement, sqlstate::INVALID_OBJECT_DEFINITION, message));
     }
-    Ok((bound, Inputs::read(&binder.reads.inputs, &variables, schema.time_zone())?))
+    Ok((bound, Inputs::read(&binder.reads.inputs, &variables, &schema.style())?))
 }

@@ -76,6 +76,8 @@ impl Input {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RecordView {
     Text,
+    /// The text that a parameter of a row type reads. No setting rounds its floats.
+    Argument,
     Json,
     /// Whether the record itself is NULL, rather than a row of NULLs.
     IsAbsent,

@@ -2,7 +2,7 @@
 //!
 //! Only the names of columns are needed. Those of a table that does not exist are unknown; its statement fails later.
 
-use super::binder::Binder;
+use super::binder::{Binder, RecordView};
 use crate::body::VariableConflict;
 use crate::body::names::catalog_name;
 use crate::expand::row_arguments::takes_rows;
@@ -142,7 +142,9 @@ impl Binder<'_> {
             Statement::Compound(compound) => self.compound(compound)?,
             Statement::Call(call) => {
                 if takes_rows(&call.name.text, self.environment.schema) {
-                    call.arguments.iter_mut().try_for_each(|(_, value)| self.lower_to_text(value))?;
+                    call.arguments
+                        .iter_mut()
+                        .try_for_each(|(_, value)| self.lower_to_view(value, RecordView::Argument))?;
                 }
                 call.arguments.iter_mut().try_for_each(|(_, value)| self.expression(value))?;
             }

@@ -308,17 +308,21 @@ impl Binder<'_> {
             if let FunctionArgExpr::QualifiedWildcard(name) = arg
                 && let Some(record) = self.record_of_wildcard(name)
             {
-                *arg = FunctionArgExpr::Expr(self.placeholder(Input::Record(record, RecordView::Text)));
+                *arg = FunctionArgExpr::Expr(self.placeholder(Input::Record(record, RecordView::Argument)));
             } else if let FunctionArgExpr::Expr(value) = arg {
-                self.lower_to_text(value)?;
+                self.lower_to_view(value, RecordView::Argument)?;
             }
         }
         Ok(())
     }
 
-    pub(super) fn lower_to_text(&mut self, operand: &mut Expr) -> Result<()> {
+    fn lower_to_text(&mut self, operand: &mut Expr) -> Result<()> {
+        self.lower_to_view(operand, RecordView::Text)
+    }
+
+    pub(super) fn lower_to_view(&mut self, operand: &mut Expr, view: RecordView) -> Result<()> {
         if self.is_record(operand) {
-            *operand = self.part_of(operand, Part::View(RecordView::Text))?;
+            *operand = self.part_of(operand, Part::View(view))?;
         }
         Ok(())
     }

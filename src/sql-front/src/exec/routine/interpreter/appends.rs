@@ -58,7 +58,7 @@ impl Interpreter<'_> {
 
     /// Runs an assignment, if its formula appends to its target. Returns false, without evaluating it, if it does not.
     pub(super) async fn try_append(&mut self, to: &Target, value: &Expression) -> Result<bool> {
-        let (bound, _) = self.bind(value, Expected::Any)?;
+        let bound = self.bind(value, Expected::Any)?;
         let (Computation::Scalar(formula), inputs) = (&bound.tree, &bound.reads.inputs) else { return Ok(false) };
         let Some(append) = self.append_of(to, formula, inputs) else { return Ok(false) };
         let parameters = append.parameters(inputs);

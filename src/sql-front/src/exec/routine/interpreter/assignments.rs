@@ -73,14 +73,13 @@ impl Interpreter<'_> {
         }
     }
 
-    /// Converts a value that is assigned, and looks up the session's time zone only if that may matter.
-    pub(super) fn assigned_value(&self, source: Scalar, to: &DeclaredType) -> Result<Value> {
+    /// Converts a value that is assigned, and looks up the session's settings only if they may matter.
+    pub(super) fn assigned_value(&self, mut source: Scalar, to: &DeclaredType) -> Result<Value> {
         if needs_no_conversion(&source, to) {
             return Ok(source.value);
         }
-        let (schema, mut source) = (self.schema(), source);
-        schema.prepare_assignment(&mut source.value, to.ty)?;
-        convert(source, to, schema.time_zone())
+        self.schema().prepare_assignment(&mut source.value, to.ty)?;
+        convert(source, to, &self.style())
     }
 
     /// Like `assigned_value`, for a place that can hold an `EXACT_NUMERIC`.
@@ -117,7 +116,7 @@ impl Interpreter<'_> {
                 record => record,
             })?;
             Datum::Record(match &self.compiled.types[variable] {
-                StoredType::Row(ty) => settle_record(convert_record(record, ty, self.zone())?),
+                StoredType::Row(ty) => settle_record(convert_record(record, ty, &self.style())?),
                 // After NULL is assigned, the fields that the record had read as NULL.
                 _ if record.ty.is_none() => {
                     Record { ty: self.variables[variable].as_record().and_then(|old| old.ty.clone()), values: None }
@@ -255,7 +254,7 @@ impl Interpreter<'_> {
             });
         }
         let new = self.scalar(value).await?;
-        let new = convert(new, &plain_type(ColumnType::Jsonb), self.zone())?;
+        let new = convert(new, &plain_type(ColumnType::Jsonb), &self.style())?;
         let field = self.field_position(to)?;
         let old = self.place(to.variable, field)?.clone();
         let mut whole = match &old {

@@ -234,7 +234,7 @@ impl Interpreter<'_> {
 
     /// A program has no effects. So if anything is unusual, an error included, it is left to the general way.
     fn program_value(&mut self, id: usize) -> Option<Scalar> {
-        let ExpressionCache { entries, frame, progress, .. } = &mut *self.cache;
+        let ExpressionCache { entries, frame, progress, style, .. } = &mut *self.cache;
         let Entry::Program { bound, program } = &entries[id] else { return None };
         frame.clear();
         frame.push(Value::Null);
@@ -247,7 +247,7 @@ impl Interpreter<'_> {
                 frame.push(Value::Integer(*number));
                 continue;
             }
-            let input = read_input(&bound.reads.inputs[at], &self.variables, program.rules.dialect.time_zone).ok()?;
+            let input = read_input(&bound.reads.inputs[at], &self.variables, style).ok()?;
             if input.ty != program.inputs[at] {
                 return None;
             }
@@ -281,8 +281,7 @@ impl Interpreter<'_> {
         if self.cache.is_current() {
             return Style { now_us: Some(self.now_us), ..self.cache.style };
         }
-        let own = self.schema().client_session().map(|client| client.variables().current().style());
-        Style { now_us: Some(self.now_us), ..own.unwrap_or_default() }
+        Style { now_us: Some(self.now_us), ..self.schema().style() }
     }
 
     /// Brings the entry of an expression up to date.
@@ -323,21 +322,22 @@ impl Interpreter<'_> {
     /// An error is left to the general way.
     #[cold]
     fn entry_of(&self, expression: &Expression) -> Option<Entry> {
-        let (bound, zone) = self.bind(expression, Expected::Any).ok()?;
+        let (bound, style) = (self.bind(expression, Expected::Any).ok()?, self.style());
         let formula = match &bound.tree {
             Computation::Variable(at) => return Some(Entry::Variable(*at)),
             Computation::Scalar(formula) => formula,
             _ => return None,
         };
-        if let Some(tree) = self.tree_of(formula, &bound.reads.inputs, &self.style()) {
+        if let Some(tree) = self.tree_of(formula, &bound.reads.inputs, &style) {
             self.admit(&tree).ok()?;
             return Some(Entry::Tree { bound, tree, admitted_in: self.cache.generation });
         }
-        // See `appends`.
-        if formula.extended_input().is_some() {
+        // See `appends` and `run_program`.
+        if formula.extended_input().is_some() || self.has_own_formats() {
             return None;
         }
-        let program = self.program(formula, &Inputs::read(&bound.reads.inputs, &self.variables, zone).ok()?, zone);
+        let inputs = Inputs::read(&bound.reads.inputs, &self.variables, &style).ok()?;
+        let program = self.program(formula, &inputs);
         // The second evaluation of a random expression would skew its results.
         (program.steps.is_some() && !program.is_random()).then_some(Entry::Program { bound, program })
     }

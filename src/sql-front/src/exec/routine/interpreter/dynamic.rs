@@ -24,7 +24,7 @@ fn type_of(argument: &Datum) -> VariableType {
 impl Interpreter<'_> {
     pub(super) async fn execute_command(&self, command: &Expression, using: &[Expression]) -> Result<StatementResult> {
         let command = self.scalar(command).await?;
-        let text = output_text(&command, self.zone())?.ok_or_else(|| {
+        let text = output_text(&command, &self.style())?.ok_or_else(|| {
             Error::precise(Code::Procedure, sqlstate::NULL_VALUE_NOT_ALLOWED, "the text of EXECUTE is NULL")
         })?;
         let (mut arguments, mut bytes) = (Vec::with_capacity(using.len()), 0);
@@ -63,6 +63,6 @@ impl Interpreter<'_> {
             let (schema, transition_tables) = (own.schema, own.transition_tables);
             bind_statement(sql, Environment { body, schema, variables: &variables, transition_tables })
         })?;
-        Ok((statement, self.inputs(&reads.inputs, &variables, self.zone())?))
+        Ok((statement, self.inputs(&reads.inputs, &variables)?))
     }
 }

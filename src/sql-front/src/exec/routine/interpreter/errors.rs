@@ -78,10 +78,10 @@ impl Interpreter<'_> {
     /// Evaluates an argument of RAISE for its message. A basic body prints it as its script does.
     async fn printed(&self, expression: &Expression) -> Result<Value> {
         let scalar = self.scalar(expression).await?;
-        if self.is_basic() {
-            return convert_for_assignment(scalar.value, ColumnType::Text, self.zone());
+        if self.is_basic() && !self.has_own_formats() {
+            return convert_for_assignment(scalar.value, ColumnType::Text, self.style().time_zone);
         }
-        Ok(output_text(&scalar, self.zone())?.map_or(Value::Null, Value::Text))
+        Ok(output_text(&scalar, &self.style())?.map_or(Value::Null, Value::Text))
     }
 
     pub(super) async fn raise(&self, raise: &Raise<Expression>) -> Result<()> {

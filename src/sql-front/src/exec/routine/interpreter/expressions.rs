@@ -16,13 +16,12 @@ use crate::routine::values::{convert_record, first_row, record_of, record_text};
 use crate::statement::Statement;
 use light::value::heap_bytes;
 use model::jsonb::TOO_MANY_PARTS;
-use model::program::EvalContext;
+use model::program::{EvalContext, Step};
 use model::{Code, ColumnType, Error, Result, Value, sqlstate, text};
 use postgres::values::Style;
 use sql_cluster::Cluster;
 use sql_cluster::result::StatementResult;
 use std::sync::Arc;
-use zones::TimeZone;
 
 pub(super) type BoundExpression = Bound<Computation<Formula>>;
 
@@ -68,12 +67,8 @@ impl Interpreter<'_> {
         bind(Environment { body: &self.compiled.body, schema: &*schema, variables: &self.variables, transition_tables })
     }
 
-    /// Also returns the session's time zone, because looking at the schema twice would cost more than a sum.
-    pub(super) fn bind(&self, expression: &Expression, expected: Expected) -> Result<(Arc<BoundExpression>, TimeZone)> {
-        self.with_environment(|environment| {
-            let bound = self.compiled.expression(expression, expected, environment)?;
-            Ok((bound, environment.schema.time_zone()))
-        })
+    pub(super) fn bind(&self, expression: &Expression, expected: Expected) -> Result<Arc<BoundExpression>> {
+        self.with_environment(|environment| self.compiled.expression(expression, expected, environment))
     }
 
     pub(super) async fn evaluate(&self, expression: &Expression, expected: Expected) -> Result<Datum> {
@@ -88,7 +83,7 @@ impl Interpreter<'_> {
 
     async fn bind_and_evaluate(&self, expression: &Expression, expected: Expected) -> Result<Datum> {
         self.cache.progress.add_unknown_work();
-        let (bound, zone) = self.bind(expression, expected)?;
+        let bound = self.bind(expression, expected)?;
         let parameters = Parameters::new(&bound.reads.inputs);
         Ok(match &bound.tree {
             Computation::Variable(variable) => self.variables[*variable].clone(),
@@ -105,18 +100,18 @@ impl Interpreter<'_> {
                     check_value_size(bytes)?;
                     values.push(item);
                 }
-                let row = record_of(values, zone)?;
+                let row = record_of(values, &self.style())?;
                 Datum::Record(match ty {
                     Some(ty) if ty.len() != items.len() => {
                         let message = format!("a row of {} values cannot be cast to one of {}", items.len(), ty.len());
                         return Err(Error::precise(Code::WrongType, sqlstate::CANNOT_COERCE, message));
                     }
-                    Some(ty) => convert_record(row, ty, zone)?,
+                    Some(ty) => convert_record(row, ty, &self.style())?,
                     None => row,
                 })
             }
             Computation::Call(query) => {
-                let inputs = self.read_inputs(parameters, zone)?;
+                let inputs = self.read_inputs(parameters)?;
                 Datum::Record(Box::pin(self.only_row(query, bound.id, inputs)).await?)
             }
         })
@@ -163,18 +158,17 @@ impl Interpreter<'_> {
         let style = self.style();
         Ok(match self.tree_of(formula, parameters.inputs, &style) {
             Some(tree) => Some(tree.ty),
-            None => self.program(formula, &self.read_inputs(parameters, style.time_zone)?, style.time_zone).ty,
+            None => self.program(formula, &self.read_inputs(parameters)?).ty,
         })
     }
 
-    fn read_inputs(&self, parameters: Parameters<'_>, zone: TimeZone) -> Result<Inputs> {
-        self.inputs((0..).map_while(|position| parameters.get(position)), &self.variables, zone)
+    fn read_inputs(&self, parameters: Parameters<'_>) -> Result<Inputs> {
+        self.inputs((0..).map_while(|position| parameters.get(position)), &self.variables)
     }
 
     async fn compute_without_tree(&self, formula: &Formula, parameters: Parameters<'_>) -> Result<Scalar> {
-        let zone = self.zone();
-        let inputs = self.read_inputs(parameters, zone)?;
-        let program = self.program(formula, &inputs, zone);
+        let inputs = self.read_inputs(parameters)?;
+        let program = self.program(formula, &inputs);
         match self.run_program(&program, &inputs.values) {
             // A query has the same limit on a `jsonb` value.
             Some(Err(error)) if error.message == Error::from(TOO_MANY_PARTS).message => return Err(error),
@@ -185,7 +179,7 @@ impl Interpreter<'_> {
             Some(Err(error)) if error.code == Code::LimitExceeded => {}
             Some(Err(error)) if error.code == Code::ValueOutOfRange && !self.is_basic() => {
                 let shorter = inputs.with_shorter_fractions();
-                let again = shorter.and_then(|it| self.run_program(&self.program(formula, &it, zone), &it.values));
+                let again = shorter.and_then(|it| self.run_program(&self.program(formula, &it), &it.values));
                 return again.and_then(Result::ok).ok_or(error);
             }
             Some(result) => return result,
@@ -197,14 +191,17 @@ impl Interpreter<'_> {
         Ok(Box::pin(self.only_row(query, id, inputs)).await?.field(0))
     }
 
-    pub(super) fn program(&self, formula: &Formula, inputs: &Inputs, zone: TimeZone) -> Arc<Program> {
-        formula.program(&inputs.types, self.rules.in_zone(zone), self.compiled.kind)
+    pub(super) fn program(&self, formula: &Formula, inputs: &Inputs) -> Arc<Program> {
+        formula.program(&inputs.types, self.rules.in_zone(self.style().time_zone), self.compiled.kind)
     }
 
     /// Returns None if the program's formula needs a query.
     pub(super) fn run_program(&self, program: &Program, values: &[Value]) -> Option<Result<Scalar>> {
         // Only this instance runs the program, so the cluster's format matters only for the meaning of JSONB.
         let steps = program.steps.as_ref().filter(|it| !it.uses_jsonb() || self.schema().supports_jsonb())?;
+        if self.has_own_formats() && steps.steps.iter().any(|step| matches!(step, Step::Sql(_))) {
+            return None;
+        }
         let operands = Operands { values, now_us: self.now_us, cluster: self.scope.cluster() };
         Some(steps.evaluate(&operands).map(|value| program.result(value)))
     }
@@ -232,7 +229,7 @@ impl Interpreter<'_> {
         Ok(match datum {
             Datum::Scalar(scalar) => scalar,
             Datum::Record(record) => {
-                Scalar::literal(record_text(&record, self.zone())?.map_or(Value::Null, Value::Text))
+                Scalar::literal(record_text(&record, &self.style())?.map_or(Value::Null, Value::Text))
             }
         })
     }

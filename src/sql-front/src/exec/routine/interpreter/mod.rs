@@ -57,7 +57,6 @@ use scalar::text_format::split_row;
 use sql_cluster::Schema;
 use sql_cluster::rules::Rules;
 use std::sync::Arc;
-use zones::TimeZone;
 
 /// The way in which a step or a list of steps has ended, other than by an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +89,7 @@ pub(super) struct Interpreter<'a> {
     now_us: i64,
     /// Whether the caller is a PostgreSQL client.
     has_session: bool,
-    /// The rules of its expressions, apart from the time zone.
+    /// The rules of its expressions, apart from the session's settings.
     rules: Rules,
 }
 
@@ -182,7 +181,8 @@ impl<'a> Interpreter<'a> {
         let (StoredType::Row(ty), Value::Text(row)) = (&self.compiled.types[variable], &given.value) else {
             return Ok(Datum::Scalar(given));
         };
-        record_of(split_row(row, ty.len())?.into_iter().map(Scalar::literal).collect(), self.zone()).map(Datum::Record)
+        let fields = split_row(row, ty.len())?.into_iter().map(Scalar::literal).collect();
+        record_of(fields, &self.style()).map(Datum::Record)
     }
 
     /// Runs the body to its end or to a RETURN.
@@ -211,15 +211,15 @@ impl<'a> Interpreter<'a> {
         self.uses_binder() && self.rules.uses_binder() && self.schema().uses_binder()
     }
 
-    fn inputs<'i>(
-        &self,
-        inputs: impl IntoIterator<Item = &'i Input>,
-        variables: &[Datum],
-        zone: TimeZone,
-    ) -> Result<Inputs> {
+    /// Whether the session prints some values otherwise than scripts and programs do.
+    fn has_own_formats(&self) -> bool {
+        self.rules.uses_binder() && !self.style().has_default_formats()
+    }
+
+    fn inputs<'i>(&self, inputs: impl IntoIterator<Item = &'i Input>, variables: &[Datum]) -> Result<Inputs> {
         match self.has_exact_numbers() {
-            true => Inputs::read_exact(inputs, variables, zone),
-            false => Inputs::read(inputs, variables, zone),
+            true => Inputs::read_exact(inputs, variables, &self.style()),
+            false => Inputs::read(inputs, variables, &self.style()),
         }
     }
 
@@ -241,11 +241,6 @@ impl<'a> Interpreter<'a> {
 
     fn schema(&self) -> Arc<dyn Schema> {
         self.scope.cluster().schema()
-    }
-
-    /// The session's time zone, which a statement of the body may change.
-    fn zone(&self) -> TimeZone {
-        self.style().time_zone
     }
 
     fn name_of(&self, variable: usize) -> &'a str {

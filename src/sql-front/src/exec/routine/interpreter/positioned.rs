@@ -25,7 +25,7 @@ impl Interpreter<'_> {
         let bound = self.with_environment(|environment| self.compiled.statement(sql, environment))?;
         let Statement::Query(mut query) = bound.tree.clone() else { return Ok(None) };
         let Some(table) = self.add_key(&mut query, &*self.schema()) else { return Ok(None) };
-        let inputs = Inputs::read(&bound.reads.inputs, &self.variables, self.zone())?;
+        let inputs = Inputs::read(&bound.reads.inputs, &self.variables, &self.style())?;
         match self.execute_bound(&Statement::Query(query), inputs, &self.routine.body, &|_| Ok(())).await? {
             StatementResult::Rows(set) => Ok(Some((set, table))),
             _ => Err(Error::internal("the query of a cursor has returned no rows")),

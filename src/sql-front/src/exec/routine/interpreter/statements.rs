@@ -28,7 +28,6 @@ use sql_syntax::call::expression_of;
 use sqlparser::ast::Expr;
 use std::fmt::Write;
 use std::sync::Arc;
-use zones::TimeZone;
 
 /// A longer array is put into a statement as a string, because each element of `ARRAY[...]` is an expression to plan.
 const ARRAY_ELEMENTS_MAX: usize = 1_000;
@@ -118,22 +117,17 @@ impl Interpreter<'_> {
         Ok(typed)
     }
 
-    /// Binds a statement, and reads its inputs. Also returns the session's time zone.
-    pub(super) fn bind_statement(
-        &self,
-        sql: &Fragment<Statement>,
-    ) -> Result<(Arc<Bound<Statement>>, Inputs, TimeZone)> {
-        self.with_environment(|environment| {
-            let (bound, zone) = (self.compiled.statement(sql, environment)?, environment.schema.time_zone());
-            self.inputs(&bound.reads.inputs, &self.variables, zone).map(|inputs| (bound, inputs, zone))
-        })
+    /// Binds a statement, and reads its inputs.
+    pub(super) fn bind_statement(&self, sql: &Fragment<Statement>) -> Result<(Arc<Bound<Statement>>, Inputs)> {
+        let bound = self.with_environment(|environment| self.compiled.statement(sql, environment))?;
+        self.inputs(&bound.reads.inputs, &self.variables).map(|inputs| (bound, inputs))
     }
 
     async fn execute(&self, source: &Source, check: RowCheck<'_>) -> Result<StatementResult> {
         match source {
             Source::Sql(sql) => {
-                let (bound, mut inputs, zone) = self.bind_statement(sql)?;
-                let computed = self.compute_values(&bound, &mut inputs, zone);
+                let (bound, mut inputs) = self.bind_statement(sql)?;
+                let computed = self.compute_values(&bound, &mut inputs);
                 let build = || with_computed_values(&bound, &computed, &*self.schema());
                 if let Some(cursor) = self.compiled.body.positioned.get(&sql.id) {
                     let mut own = Box::new(build());
@@ -267,7 +261,7 @@ impl Interpreter<'_> {
         if schema.routines_named(&call.name.text).iter().all(|callee| callee.outputs().next().is_none()) {
             return Ok(Vec::new());
         }
-        let inputs = self.inputs(&bound.reads.inputs, &self.variables, self.zone())?;
+        let inputs = self.inputs(&bound.reads.inputs, &self.variables)?;
         let Statement::Call(mut typed) =
             with_variable_casts(&bound.tree, &inputs.types, &inputs.values, &*self.schema())?
         else {

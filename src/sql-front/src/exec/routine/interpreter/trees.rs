@@ -15,7 +15,6 @@ use scalar::evaluate::{Host, Inputs};
 use scalar::{Expr, Operation};
 use std::borrow::Cow;
 use std::cell::Cell;
-use zones::TimeZone;
 
 /// The parameters of a tree.
 #[derive(Clone, Copy)]
@@ -53,7 +52,7 @@ struct PendingCall {
 struct Pass<'a> {
     parameters: Parameters<'a>,
     variables: &'a [Datum],
-    zone: TimeZone,
+    style: &'a Style,
     results: &'a [(NodeId, Value)],
     pending: &'a Cell<Option<PendingCall>>,
     /// The lengths of the operands so far.
@@ -77,7 +76,7 @@ impl Host for Pass<'_> {
         {
             return Ok(Cow::Borrowed(number));
         }
-        let value = input_value(input, self.variables, self.zone)?;
+        let value = input_value(input, self.variables, self.style)?;
         match &*value {
             Value::Text(text) => self.work.update(|work| work + text.len()),
             Value::Bytes(bytes) => self.work.update(|work| work + bytes.len()),
@@ -132,7 +131,7 @@ impl Interpreter<'_> {
         pending: &mut Option<PendingCall>,
     ) -> Result<Value> {
         let (pending, work) = (Cell::from_mut(pending), Cell::new(tree.work));
-        let pass = Pass { parameters, variables: &self.variables, zone: style.time_zone, results, pending, work };
+        let pass = Pass { parameters, variables: &self.variables, style, results, pending, work };
         let value = match Inputs::of_host(&pass, style).evaluate(&tree.expr) {
             Ok(Cow::Owned(value)) => Ok(value),
             other => other.map(Cow::into_owned),

@@ -46,7 +46,7 @@ impl<'a> Interpreter<'a> {
             let message = format!("the row that the trigger returns is not one of table \"{}\"", call.table.name);
             return Err(Error::precise(Code::WrongType, sqlstate::DATATYPE_MISMATCH, message));
         }
-        let values = convert_record(row, ty, self.zone())?.values.unwrap_or_default();
+        let values = convert_record(row, ty, &self.style())?.values.unwrap_or_default();
         values.into_iter().zip(ty.iter()).map(|(it, field)| as_column(it, field.ty.ty)).collect::<Result<_>>().map(Some)
     }
 

@@ -52,12 +52,7 @@ pub(super) fn with_computed_values(
 impl Interpreter<'_> {
     /// Adds the values of an INSERT or UPDATE that need no query to its inputs. An error is left to the statement,
     /// which may not reach that value.
-    pub(super) fn compute_values(
-        &self,
-        bound: &Bound<Statement>,
-        inputs: &mut Inputs,
-        zone: TimeZone,
-    ) -> ComputedValues {
+    pub(super) fn compute_values(&self, bound: &Bound<Statement>, inputs: &mut Inputs) -> ComputedValues {
         if self.is_basic() || !matches!(bound.tree, Statement::Insert(_) | Statement::Update(_)) {
             return Vec::new();
         }
@@ -72,10 +67,10 @@ impl Interpreter<'_> {
             if variable_of_placeholder(formula.expr()).is_some() || literal::constant_value(formula.expr()).is_some() {
                 continue;
             }
-            let program = self.program(formula, inputs, zone);
+            let program = self.program(formula, inputs);
             if (is_once_each || !program.is_random())
                 && let Some(Ok(value)) = self.run_program(&program, &inputs.values)
-                && is_assigned_alike(value.ty, *ty, zone)
+                && is_assigned_alike(value.ty, *ty, program.rules.dialect.time_zone)
             {
                 computed.push((at, value));
             }

@@ -36,3 +36,9 @@ def test_an_older_checkout_does_not_run_the_build_of_a_newer_one(tmp_path):
 def test_an_equal_checkout_is_not_compiled_again(tmp_path):
     assert run(make_checkout(tmp_path / "first", "same")) == ("same", True)
     assert run(make_checkout(tmp_path / "second", "same")) == ("same", False)
+
+
+def test_a_deleted_checkout_still_spares_an_equal_one_the_build(tmp_path):
+    assert run(make_checkout(tmp_path / "first", "same")) == ("same", True)
+    shutil.rmtree(tmp_path / "first")
+    assert run(make_checkout(tmp_path / "second", "same")) == ("same", False)

@@ -220,13 +220,11 @@ def test_the_fields_of_a_row_are_printed_in_the_zone(both):
     both.compare(["SELECT (id, at)::text FROM events ORDER BY id"])
 
 
-@pytest.mark.parametrize(
-    "statement",
-    [
-        "SELECT date_format(at, '%H') FROM events",
-        "SELECT count(*) OVER (ORDER BY at RANGE INTERVAL '1 day' PRECEDING) FROM events",
-    ],
-)
+def test_the_days_of_a_frame_are_those_of_the_zone(both):
+    both.compare(["SELECT count(*) OVER (ORDER BY at RANGE INTERVAL '1 day' PRECEDING) FROM events ORDER BY id"])
+
+
+@pytest.mark.parametrize("statement", ["SELECT date_format(at, '%H') FROM events"])
 def test_what_would_compute_in_utc_is_refused(both, statement):
     assert outcome(both.ours, statement) == UNSUPPORTED
 

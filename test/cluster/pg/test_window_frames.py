@@ -63,3 +63,14 @@ def test_long_frames_fit_in_memory(pair):
     calls = ["sum(n)", "avg(n)", "max(n)", "stddev(b)", "sum(span)", "string_agg(s, '') FILTER (WHERE id % 5000 = 4)"]
     assert_same(pair, over_frames(calls, ["ORDER BY id"]))
     assert_same(pair, over_frames(["sum(n)", "stddev(b)"], ["ORDER BY id ROWS 10000 PRECEDING"]))
+
+
+def test_a_horizontal_line_fits_perfectly(pair):
+    rows = "(VALUES (1, 5), (2, 5), (2, 7), (4, NULL)) v (x, y)"
+    statements = [
+        f"SELECT regr_r2(y, x) FILTER (WHERE {condition}) FROM {rows}"
+        for condition in ("y = 5", "x = 2", "x = 1", "x > 9")
+    ]
+    assert_same(
+        pair, [*statements, f"SELECT regr_r2(y, x) OVER (ORDER BY x, y ROWS 1 PRECEDING) FROM {rows} ORDER BY x, y"]
+    )

@@ -28,6 +28,7 @@ FILES = sorted((ROOT / "test" / "sql").rglob("*.slt"))
 ONLY_IPROTO = re.compile(r"^(SELECT 1; SELECT 2|BEGIN; SELECT 1|SELECT sum\(b\) FROM measure)$|\bcheck_clause\b")
 # The starts of the records that expect an error, and that the port runs as PostgreSQL does.
 ACCEPTED_ON_PORT = (
+    "SELECT lag(column1, column1)",
     "SELECT (weight * 1e30)::numeric(1000, 15)",
     "SELECT array_fill(1, ARRAY[2, 2])",
     "SELECT array_fill(1, ARRAY[1000001])",

@@ -440,9 +440,12 @@ fn keys_if_pushable(plan: &dyn ExecutionPlan, keys: &[ShardingKeyColumns]) -> Op
     plan.is::<UnnestExec>().then(Vec::new)
 }
 
+/// Ends the name of a call of a window function that other instances do not have.
+pub const ROUTER_WINDOW_SUFFIX: &str = " ON ROUTER";
+
 /// DataFusion's encoding of plans loses the FILTER and the IGNORE NULLS of a window function. Only its name shows them.
 fn is_serializable(function: &dyn WindowExpr) -> bool {
-    ![" FILTER (", "IGNORE NULLS"].iter().any(|clause| function.name().contains(clause))
+    ![" FILTER (", "IGNORE NULLS", ROUTER_WINDOW_SUFFIX].iter().any(|clause| function.name().contains(clause))
 }
 
 /// Whether a node passes rows through unchanged.

@@ -3,17 +3,21 @@
 //! The first argument of a scalar one is a NULL with the form of its result.
 
 mod decimals;
+mod frame_bounds;
 mod frames;
 mod mean;
 mod numeric_sum;
 mod object_names;
+mod partitions;
 mod printing;
 mod trees;
 
+pub use frame_bounds::{Bound, FrameBounds, KeyOrder};
 pub use frames::FrameKernel;
 pub use mean::NAME as NUMERIC_MEAN;
 pub use numeric_sum::NAME as NUMERIC_SUM;
 pub use object_names::NameConversion;
+pub use partitions::{Computation, PartitionCall, PartitionFunction, count_error};
 pub use printing::print_call;
 pub use trees::{FOLDING_WORK_MAX, call_definition, definition, read_definition};
 

@@ -7,6 +7,7 @@ mod aggregates;
 mod frames;
 mod groups;
 mod limits;
+mod partitions;
 mod series;
 mod set_operations;
 mod sources;

@@ -2,16 +2,18 @@
 
 use super::Rows;
 use super::aggregates::{Part, Parts};
+use super::partitions::has_varying_count;
 use crate::exprs::{Lowered, Purpose, call, common_form};
 use crate::forms::{Digits, general_form};
+use crate::kernels::count_error;
 use crate::{Planner, expected, unsupported};
-use binder::relation::{AggregateCall, Computed, Frame, FrameBound, Window, WindowCall};
+use binder::relation::{AggregateCall, Computed, Frame, FrameBound, SortKey, Window, WindowCall};
 use datafusion::arrow::datatypes::{DECIMAL256_MAX_PRECISION, DataType};
 use datafusion::common::DFSchema;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::{NullTreatment, WindowFunction};
 use datafusion::logical_expr::{
-    self as df, LogicalPlan, SortExpr, WindowFrame, WindowFrameBound, WindowFrameUnits, lit,
+    self as df, AggregateUDF, LogicalPlan, SortExpr, WindowFrame, WindowFrameBound, WindowFrameUnits, lit,
 };
 use datafusion::scalar::ScalarValue;
 use model::interval::Interval;
@@ -19,10 +21,12 @@ use model::{Value, sqlstate};
 use scalar::errors::data_error;
 use scalar::table::Kind;
 use scalar::{Base, Expr, RANGE_KEY_DIGITS, Type};
+use sql_engine::planning::ROUTER_WINDOW_SUFFIX;
 use sql_functions::errors::to_datafusion_error;
 use sql_functions::functions::infinite_times::only_finite;
 use sql_functions::functions::window_lists::window_variant_name;
 use sqlparser::ast::WindowFrameUnits as Units;
+use std::cmp::Ordering;
 use std::sync::Arc;
 use zones::TimeZone;
 
@@ -34,7 +38,13 @@ fn parts_of(plan: &LogicalPlan) -> Parts {
     Parts { input: plan.schema().clone(), order: Vec::new(), is_window: true, is_correlated: false, list: Vec::new() }
 }
 
-fn check_offset(offset: &Lowered) -> DfResult<()> {
+fn interval_of(offset: &Lowered) -> Option<Interval> {
+    let Some(Value::Text(text)) = offset.as_constant() else { return None };
+    text.parse().ok()
+}
+
+/// `is_of_time`: the key is a time of day, which ignores days and months.
+fn check_offset(offset: &Lowered, is_of_time: bool) -> DfResult<()> {
     let is_valid = match offset.as_constant() {
         None => return Err(unsupported("an offset of a frame that is not a constant")),
         Some(Value::Null) => {
@@ -46,12 +56,35 @@ fn check_offset(offset: &Lowered) -> DfResult<()> {
         Some(Value::Integer(integer)) => *integer >= 0,
         Some(Value::Double(float)) => *float >= 0.0,
         Some(Value::Decimal(number)) => number.unscaled >= 0,
-        Some(Value::Text(text)) => text.parse::<Interval>().is_ok_and(|span| span.length_us() >= 0),
-        Some(_) => false,
+        Some(_) => interval_of(offset).is_some_and(|it| if is_of_time { it.micros >= 0 } else { it.length_us() >= 0 }),
     };
     is_valid.then_some(()).ok_or_else(|| {
         to_datafusion_error(data_error(INVALID_FRAME_OFFSET, "the offset of a frame is negative or not finite"))
     })
+}
+
+/// Whether the result of a part depends on the frame.
+fn reads_frame(name: &str) -> bool {
+    let name = name.trim_end_matches(IGNORING_NULLS);
+    !name.ends_with("rank") && !matches!(name, "row_number" | "cume_dist" | "ntile" | "lag" | "lead")
+}
+
+fn may_end_before_start(frame: &Frame, offsets: &[Lowered]) -> bool {
+    // Months differ in length, so intervals are compared part by part.
+    let parts = |it: &Lowered| interval_of(it).map(|it| [it.months.into(), it.days.into(), it.micros]);
+    if offsets.iter().filter_map(parts).flatten().any(i64::is_negative) {
+        return true;
+    }
+    let (nearer, farther) = match (&frame.start, &frame.end, offsets) {
+        (FrameBound::Preceding(_), FrameBound::Preceding(_), [start, end]) => (end, start),
+        (FrameBound::Following(_), FrameBound::Following(_), [start, end]) => (start, end),
+        _ => return false,
+    };
+    if let Some((near, far)) = parts(nearer).zip(parts(farther)) {
+        return near.iter().zip(far).any(|(near, far)| *near > far);
+    }
+    let constants = nearer.as_constant().zip(farther.as_constant());
+    constants.is_none_or(|(a, b)| !scalar::order::compare(a, b, &nearer.ty).is_ok_and(Ordering::is_le))
 }
 
 impl Planner<'_> {
@@ -102,15 +135,17 @@ impl Planner<'_> {
             match (count.as_constant(), name) {
                 (Some(Value::Null), _) => return Ok(Expr::constant(Value::Null, ty)),
                 (Some(Value::Integer(..=0)), "ntile" | "nth_value" | "nth_value_ignoring_nulls") => {
-                    let state = if name == "ntile" { "22014" } else { "22016" };
-                    return Err(to_datafusion_error(data_error(
-                        state,
-                        format!("the count of {name} must be positive"),
-                    )));
+                    return Err(count_error(name));
                 }
-                (Some(_), _) => count.expr = count.cast_to(&DataType::Int64)?,
-                (None, _) => return Err(unsupported(format_args!("a count of {name} that is not a constant"))),
+                (None, _) if name.ends_with(IGNORING_NULLS) => {
+                    return Err(unsupported("IGNORE NULLS with a count that is not a constant"));
+                }
+                _ => *count = Lowered::general(count.cast_to(&DataType::Int64)?, Type::INT8),
             }
+        }
+        // The result has no length, by which a stored array of CHAR gets its padding.
+        if let Some(value) = values.first_mut().filter(|it| it.ty.base() == Base::BPCHAR_ARRAY) {
+            *value = self.convert(value, &general_form(&value.ty))?;
         }
         let [value, offset, default] = &values[..] else {
             return Ok(self.add_part(parts, Part::new(name, values.into_iter().map(|it| it.expr).collect(), ty)));
@@ -121,35 +156,55 @@ impl Planner<'_> {
         if name.ends_with(IGNORING_NULLS) {
             return Ok(Expr::new(scalar::Operation::Coalesce, [found, self.as_column(default.clone())], ty));
         }
-        let has_row = self.add_part(parts, Part::new(name, vec![lit(true), offset.expr.clone()], Type::BOOL));
+        if offset.expr.is_volatile() {
+            return Err(unsupported(format_args!("a default of {name} with a volatile count")));
+        }
+        let mut has_row = self.add_part(parts, Part::new(name, vec![lit(true), offset.expr.clone()], Type::BOOL));
+        if offset.expr.as_literal().is_none() {
+            // A NULL count gives NULL, and not the default.
+            let is_null = Expr::predicate(scalar::Operation::IsNull, [self.as_column(offset.clone())]);
+            has_row = Expr::predicate(scalar::Operation::Or, [has_row, is_null]);
+        }
         Ok(Expr::new(scalar::Operation::Case, [has_row, found, self.as_column(default.clone())], ty))
     }
 
-    fn window_node(&mut self, input: LogicalPlan, window: &Window, parts: Parts) -> DfResult<LogicalPlan> {
+    pub(super) fn window_aggregate(&self, name: &str) -> Option<Arc<AggregateUDF>> {
+        self.names.get_aggregate_meta(window_variant_name(name).unwrap_or(name))
+    }
+
+    fn window_node(&mut self, mut input: LogicalPlan, window: &Window, parts: Parts) -> DfResult<LogicalPlan> {
         if parts.list.is_empty() {
             return Ok(input);
+        }
+        let default = Frame { units: Units::Range, start: FrameBound::Unbounded, end: FrameBound::CurrentRow };
+        let (frame, mut window) = (window.frame.as_ref().unwrap_or(&default), window.clone());
+        let offsets = self.frame_offsets(frame, &window.order, input.schema())?;
+        let mut order_by = self.sort_exprs(&window.order, input.schema())?;
+        let mut native = self.native_frame(frame, &window.order, &offsets, &mut order_by, input.schema())?;
+        if !parts.list.iter().any(|part| reads_frame(part.value.name)) {
+            native.get_or_insert_with(|| WindowFrame::new(None));
+        }
+        let mut own = None;
+        if native.is_none() || parts.list.iter().any(|part| has_varying_count(&part.value)) {
+            input = self.with_key_columns(input, &mut window)?;
+            (order_by, native) = (self.sort_exprs(&window.order, input.schema())?, None);
+            own = Some(self.partition_frame(frame, &window.order, &offsets, input.schema())?);
         }
         let partition = self.lower_all(&window.partition, input.schema())?;
         let partition_by =
             partition.iter().map(|key| self.key(key, Purpose::Equality)).collect::<DfResult<Vec<_>>>()?;
-        let mut order_by = self.sort_exprs(&window.order, input.schema())?;
-        let frame = self.frame(window, &mut order_by, input.schema())?;
         let mut calls = Vec::new();
         for Computed { value: part, .. } in &parts.list {
-            let aggregate =
-                || self.names.get_aggregate_meta(window_variant_name(part.name).unwrap_or(part.name)).map(Into::into);
-            let function: Option<df::WindowFunctionDefinition> = self
-                .names
-                .get_window_meta(part.name.trim_end_matches(IGNORING_NULLS))
-                .map(Into::into)
-                .or_else(aggregate);
-            let mut call = WindowFunction::new(expected(function, part.name)?, part.arguments.clone());
-            (call.params.partition_by, call.params.order_by, call.params.window_frame) =
-                (partition_by.clone(), order_by.clone(), frame.clone());
-            call.params.distinct = part.is_distinct;
-            call.params.null_treatment = part.name.ends_with(IGNORING_NULLS).then_some(NullTreatment::IgnoreNulls);
-            // A fragment would lose IGNORE NULLS. The engine sees it in the name, and then makes none of this node.
-            let suffix = if call.params.null_treatment.is_some() { " IGNORE NULLS" } else { "" };
+            let mut call =
+                own.as_ref().map_or_else(|| self.native_window_call(part), |it| self.partition_call(part, it))?;
+            (call.params.partition_by, call.params.order_by) = (partition_by.clone(), order_by.clone());
+            call.params.window_frame = native.clone().unwrap_or_else(|| WindowFrame::new(None));
+            // A fragment can hold neither. The engine sees that in the name, and then makes none of this node.
+            let suffix = match call.params.null_treatment {
+                Some(_) => " IGNORE NULLS",
+                None if own.is_some() => ROUTER_WINDOW_SUFFIX,
+                None => "",
+            };
             calls.push(df::Expr::from(call).alias(self.new_name().name + suffix));
         }
         let plan = LogicalPlan::Window(df::Window::try_new(calls, Arc::new(input))?);
@@ -157,29 +212,52 @@ impl Planner<'_> {
         Ok(plan)
     }
 
-    fn frame(&mut self, window: &Window, order: &mut [SortExpr], input: &DFSchema) -> DfResult<WindowFrame> {
-        let default = Frame { units: Units::Range, start: FrameBound::Unbounded, end: FrameBound::CurrentRow };
-        let frame = window.frame.as_ref().unwrap_or(&default);
+    fn native_window_call(&self, part: &Part) -> DfResult<WindowFunction> {
+        let function: Option<df::WindowFunctionDefinition> =
+            self.names.get_window_meta(part.name.trim_end_matches(IGNORING_NULLS)).map(Into::into);
+        let function = function.or_else(|| self.window_aggregate(part.name).map(Into::into));
+        let mut call = WindowFunction::new(expected(function, part.name)?, part.arguments.clone());
+        call.params.distinct = part.is_distinct;
+        call.params.null_treatment = part.name.ends_with(IGNORING_NULLS).then_some(NullTreatment::IgnoreNulls);
+        Ok(call)
+    }
+
+    fn frame_offsets(&mut self, frame: &Frame, keys: &[SortKey], input: &DFSchema) -> DfResult<Vec<Lowered>> {
         let offsets = [&frame.start, &frame.end].into_iter().filter_map(|bound| match bound {
             FrameBound::Preceding(offset) | FrameBound::Following(offset) => Some(offset),
             _ => None,
         });
         let offsets = self.lower_all(offsets, input)?;
-        offsets.iter().try_for_each(check_offset)?;
+        let is_of_time = keys.first().is_some_and(|key| key.value.ty.base() == Base::TIME);
+        offsets.iter().try_for_each(|offset| check_offset(offset, is_of_time)).map(|()| offsets)
+    }
+
+    /// None if DataFusion lacks this frame. May change the form of the key in `order`.
+    fn native_frame(
+        &mut self,
+        frame: &Frame,
+        keys: &[SortKey],
+        offsets: &[Lowered],
+        order: &mut [SortExpr],
+        input: &DFSchema,
+    ) -> DfResult<Option<WindowFrame>> {
+        if may_end_before_start(frame, offsets) {
+            return Ok(None);
+        }
         let (units, form) = match (frame.units, order) {
             (Units::Rows, _) => (WindowFrameUnits::Rows, DataType::UInt64),
-            (_, []) => return Ok(WindowFrame::new(None)),
+            (_, []) => return Ok(Some(WindowFrame::new(None))),
             (Units::Range, [sort]) if !offsets.is_empty() => {
-                let key = self.lower(&window.order[0].value, input)?;
-                let form = self.range_form(&key, &offsets)?;
+                let key = self.lower(&keys[0].value, input)?;
+                let Some(form) = self.range_form(&key, offsets) else { return Ok(None) };
                 let widened = match form {
                     DataType::Decimal256(..) if key.ty.base() == Base::NUMERIC => {
-                        let text = call("range_key(numeric)", [window.order[0].value.clone()], Type::TEXT)?;
+                        let text = call("range_key(numeric)", [keys[0].value.clone()], Type::TEXT)?;
                         self.lower(&text, input)?
                     }
                     // Arrow's cast would fail for an infinite date, with a message of its own.
                     _ if key.ty.base() == Base::DATE => {
-                        let start = call("::timestamp(date)", [window.order[0].value.clone()], Base::TIMESTAMP.into())?;
+                        let start = call("::timestamp(date)", [keys[0].value.clone()], Base::TIMESTAMP.into())?;
                         self.lower(&start, input)?
                     }
                     _ => Lowered { expr: sort.expr.clone(), ..key },
@@ -203,26 +281,21 @@ impl Planner<'_> {
                 FrameBound::Following(_) => offset().map(WindowFrameBound::Following),
             }
         };
-        Ok(WindowFrame::new_bounds(
-            units,
-            bound(&frame.start, WindowFrameBound::Preceding)?,
-            bound(&frame.end, WindowFrameBound::Following)?,
-        ))
+        let start = bound(&frame.start, WindowFrameBound::Preceding)?;
+        Ok(Some(WindowFrame::new_bounds(units, start, bound(&frame.end, WindowFrameBound::Following)?)))
     }
 
     /// The form in which the offsets of RANGE are added to its key.
-    fn range_form(&self, key: &Lowered, offsets: &[Lowered]) -> DfResult<DataType> {
-        let form = match key.ty.base() {
+    fn range_form(&self, key: &Lowered, offsets: &[Lowered]) -> Option<DataType> {
+        match key.ty.base() {
             Base::FLOAT4 | Base::FLOAT8 => Some(DataType::Float64),
             Base::DATE | Base::TIMESTAMP => Some(general_form(&Base::TIMESTAMP.into())),
             Base::TIMESTAMPTZ => {
                 // DataFusion adds days and months in UTC.
                 let zone = self.style.time_zone;
-                let is_same_in_utc = |offset: &Lowered| match offset.as_constant() {
-                    Some(Value::Text(text)) => text
-                        .parse::<Interval>()
-                        .is_ok_and(|it| it.months == 0 && (it.days == 0 || matches!(zone, TimeZone::Fixed(_)))),
-                    _ => false,
+                let is_same_in_utc = |offset: &Lowered| {
+                    interval_of(offset)
+                        .is_some_and(|it| it.months == 0 && (it.days == 0 || matches!(zone, TimeZone::Fixed(_))))
                 };
                 (zone.is_utc() || offsets.iter().all(is_same_in_utc)).then(|| key.form.clone())
             }
@@ -238,7 +311,6 @@ impl Planner<'_> {
                 let is_numeric = key.ty.base() == Base::NUMERIC && offsets.iter().all(is_exact);
                 digits.filter(fits).map(narrow).or(is_numeric.then_some(wide))
             }
-        };
-        form.ok_or_else(|| unsupported(format_args!("RANGE with an offset over this value of the type {}", key.ty)))
+        }
     }
 }

@@ -40,6 +40,7 @@ use crate::rewrite::{
     interpreted, is_rewritten_aggregate, long_chains, rewrite_query, shared_queries, untyped, volatile,
 };
 use crate::run::provider::CatalogContext;
+use crate::run::shared_work_table::{SharedWorkTablePlanner, share_work_tables};
 use crate::run::site::{ExecutionSite, context_without_functions};
 use crate::run::yields::LimitYieldNesting;
 use datafusion::arrow::datatypes::DataType;
@@ -59,6 +60,7 @@ use datafusion::physical_optimizer::ensure_coop::EnsureCooperative;
 use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
 use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
 use datafusion::prelude::SessionConfig;
 use datafusion::sql::planner::{NullOrdering, ParserOptions};
 use model::{Code, Error, Result, Value};
@@ -429,18 +431,25 @@ impl Session {
         TaskContext::from(&self.state)
     }
 
-    /// Optimises a logical plan and builds its physical plan, not yet distributed.
-    pub async fn physical_plan(&self, plan: &LogicalPlan, schema: &dyn Schema) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimised = distinct_order::sort_distinct_values(plan.clone())
+    /// Applies DataFusion's logical rules.
+    pub fn optimize(&self, plan: &LogicalPlan, schema: &dyn Schema) -> DfResult<LogicalPlan> {
+        distinct_order::sort_distinct_values(plan.clone())
             .and_then(|plan| check_costly_operators(plan, schema.supports_format_17()))
             .and_then(|plan| with_folding_budget(|| self.state.optimize(&plan)))
-            .and_then(functional_dependencies::unwrap_hidden_expressions);
+            .and_then(functional_dependencies::unwrap_hidden_expressions)
+    }
+
+    /// Optimises a logical plan and builds its physical plan, not yet distributed.
+    pub async fn physical_plan(&self, plan: &LogicalPlan, schema: &dyn Schema) -> Result<Arc<dyn ExecutionPlan>> {
+        let optimised = self.optimize(plan, schema);
         let optimised =
             optimised.and_then(ordered_aggregates::without_input_order).and_then(date_comparisons::compare_as_dates);
         let optimised = optimised.and_then(join_keys::keys_to_columns).and_then(window_keys::keys_to_columns);
         let plan = optimised.and_then(evaluation_order::evaluate_fallible_last).map_err(from_datafusion_error)?;
         let plan = guard_constants(plan, BATCH_ROWS).map_err(from_datafusion_error)?;
-        let planned = self.state.query_planner().create_physical_plan(&plan, &self.state);
+        let plan = share_work_tables(plan).map_err(from_datafusion_error)?;
+        let planner = DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(SharedWorkTablePlanner)]);
+        let planned = planner.create_physical_plan(&plan, &self.state);
         with_planning_budget(planned).await.map_err(from_datafusion_error)
     }
 

@@ -640,9 +640,11 @@ impl Engine {
         let schema = &running.site.schema;
         let or_null =
             self.session.scalar_function(unnest::PARTIAL_FUNCTION_OR_NULL).filter(|_| schema.supports_format_24());
-        let (plan, domains) =
+        let (plan, mut domains) =
             unnest::unnest(logical.clone(), running.light_rows.is_some(), schema.supports_format_17(), or_null)
                 .map_err(from_datafusion_error)?;
+        unnest::clear_unused_columns(&plan, &mut domains, &|plan| self.session.optimize(plan, &**schema))
+            .map_err(from_datafusion_error)?;
         let (mut computed, mut reservations) = (Vec::new(), Vec::new());
         for domain in domains {
             running.share_read_views();

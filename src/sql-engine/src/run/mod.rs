@@ -16,6 +16,7 @@ pub mod ranges;
 pub mod read_views;
 pub mod scan;
 pub mod series;
+pub mod shared_work_table;
 pub mod shuffle;
 pub mod site;
 pub mod spill;

@@ -21,13 +21,24 @@ const COPIED_NODES_MAX: usize = 48;
 impl Unnester {
     /// Returns a plan of the distinct values of some columns of `source`, in this order.
     pub(super) fn distinct_values(&mut self, source: &LogicalPlan, columns: Vec<Expr>) -> DfResult<LogicalPlan> {
-        let values = LogicalPlanBuilder::from(source.clone());
-        if !is_large(source)? || !materialize::is_self_contained(source)? {
-            return Ok(LogicalPlan::Distinct(Distinct::All(Arc::new(values.project(columns)?.build()?))));
+        if is_large(source)? && materialize::is_self_contained(source)? {
+            return self.computed_first(source.clone(), columns, true);
         }
+        let values = LogicalPlanBuilder::from(source.clone()).project(columns)?.build()?;
+        Ok(LogicalPlan::Distinct(Distinct::All(Arc::new(values))))
+    }
+
+    /// Returns a placeholder for some columns of `source`, under new names.
+    pub(super) fn computed_first(
+        &mut self,
+        source: LogicalPlan,
+        columns: Vec<Expr>,
+        is_distinct: bool,
+    ) -> DfResult<LogicalPlan> {
         // Columns of different tables may have the same name.
         let columns = columns.into_iter().enumerate().map(|(at, column)| column.alias(format!("c{at}")));
-        let plan = values.project(columns)?.distinct()?.build()?;
+        let values = LogicalPlanBuilder::from(source).project(columns)?;
+        let plan = if is_distinct { values.distinct()? } else { values }.build()?;
         let name = TableReference::bare(format!("{}{}", materialize::NAME_PREFIX, self.new_name("domain")));
         let placeholder = EmptyRelation { produce_one_row: false, schema: plan.schema().clone() };
         self.domains.push(SharedSubplan { name: name.clone(), plan });

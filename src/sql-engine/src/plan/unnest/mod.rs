@@ -28,6 +28,8 @@ mod push;
 mod recursive;
 mod short_circuit;
 mod simple;
+mod unstable_rows;
+mod unused_columns;
 
 use crate::plan::semantics::materialize::SharedSubplan;
 use datafusion::arrow::datatypes::DataType;
@@ -55,6 +57,7 @@ pub use simple::{PARTIAL_FUNCTION, PARTIAL_FUNCTION_OR_NULL, has_subquery};
 use sql_functions::errors::to_datafusion_error;
 use sql_functions::functions::array_digest::digest_of_array;
 use std::sync::Arc;
+pub use unused_columns::clear_unused_columns;
 
 /// Rewrites the correlated subqueries of an unoptimised plan as joins. Also returns the domains that must be
 /// materialized before the plan runs, in order: each may read the earlier ones. `has_few_rows`: the outer query is known
@@ -101,6 +104,10 @@ fn unsupported(plan: &LogicalPlan) -> DataFusionError {
 /// resolved.
 fn column_exprs(columns: &[Column]) -> Vec<Expr> {
     columns.iter().filter(|column| column.name != Aggregate::INTERNAL_GROUPING_ID).cloned().map(Expr::Column).collect()
+}
+
+fn outer_names_of(subquery: &LogicalPlan) -> DfResult<Vec<Column>> {
+    Ok(outer_columns_of(subquery)?.into_iter().map(|(_, column)| column).collect())
 }
 
 /// Returns a column of one side of a join with its type and nullability.
@@ -275,8 +282,8 @@ impl Unnester {
         let (mut left, mut right) = (join.left.as_ref().clone(), join.right.as_ref().clone());
         let condition = condition.transform_up(&mut |part| {
             let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
-            let mut seen: Vec<Column> =
-                outer_columns_of(&subquery.subquery)?.into_iter().map(|(_, column)| column).collect();
+            let read = outer_names_of(&subquery.subquery)?;
+            let mut seen = read.clone();
             if let Expr::InSubquery(membership) = &part {
                 seen.extend(membership.expr.column_refs().into_iter().cloned());
             }
@@ -284,8 +291,10 @@ impl Unnester {
                 seen.extend(comparison.expr.column_refs().into_iter().cloned());
             }
             if seen.iter().all(|column| left.schema().has_column(column)) {
+                self.stabilize(&mut left, read)?;
                 self.unnest_subquery(part, &left.clone(), &mut left).map(Transformed::yes)
             } else if seen.iter().all(|column| right.schema().has_column(column)) {
+                self.stabilize(&mut right, read)?;
                 self.unnest_subquery(part, &right.clone(), &mut right).map(Transformed::yes)
             } else {
                 let message = "a subquery in ON of an outer join cannot reference both sides of the join";
@@ -315,7 +324,8 @@ impl Unnester {
         if let Some(expanded) = self.expand_left_rows(join, &subquery.subquery)? {
             return Ok(expanded);
         }
-        let left = join.left.as_ref().clone();
+        let mut left = join.left.as_ref().clone();
+        self.stabilize(&mut left, outer_names_of(&subquery.subquery)?)?;
         let (inner, mut keys, outer) = self.dependent_join(&left, &subquery.subquery)?;
         let mut right = inner;
         if let LogicalPlan::SubqueryAlias(alias) = &*join.right {

@@ -3,7 +3,7 @@
 
 use crate::plan::semantics::evaluation_order::{guard_with_case, may_fail};
 use crate::plan::semantics::shared_values::is_volatile;
-use crate::plan::unnest::{PARTIAL_FUNCTION, Unnester, has_subquery, outer_columns_of, subquery_of};
+use crate::plan::unnest::{PARTIAL_FUNCTION, Unnester, has_subquery, outer_names_of, subquery_of};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, JoinType};
@@ -114,7 +114,14 @@ impl Unnester {
         if let Some((_, value)) = input.joined.iter().find(|(known, _)| *known == expr) {
             return Ok(value.clone());
         }
-        let rows = rows_needing_subquery(&subquery.subquery, &input.plan, condition)?;
+        let mut read = outer_names_of(&subquery.subquery)?;
+        let condition = if has_fallible_expr(&subquery.subquery)? { condition } else { None };
+        let is_correlated = !read.is_empty();
+        read.extend(condition.iter().flat_map(Expr::column_refs).cloned());
+        if is_correlated {
+            self.stabilize(&mut input.plan, read.clone())?;
+        }
+        let rows = condition.map(|condition| rows_where(condition, &input.plan, &read)).transpose()?;
         let is_shared = rows.is_none() && !is_volatile(&subquery.subquery);
         let value = self.unnest_subquery(expr.clone(), &rows.unwrap_or_else(|| input.plan.clone()), &mut input.plan)?;
         if is_shared {
@@ -146,22 +153,9 @@ impl Unnester {
     }
 }
 
-/// Returns the rows of `input` for which a subquery must be computed; None for all.
-fn rows_needing_subquery(
-    subquery: &LogicalPlan,
-    input: &LogicalPlan,
-    condition: Option<Expr>,
-) -> DfResult<Option<LogicalPlan>> {
-    let Some(condition) = condition else { return Ok(None) };
-    if !has_fallible_expr(subquery)? {
-        return Ok(None);
-    }
-    let mut read: Vec<Column> = outer_columns_of(subquery)?.into_iter().map(|(_, column)| column).collect();
-    read.extend(condition.column_refs().into_iter().cloned());
-    Ok(Some(LogicalPlan::Filter(Filter::try_new(
-        condition,
-        Arc::new(smallest_subplan_for_columns(input, &read).clone()),
-    )?)))
+/// Returns the rows of `input` for which a subquery must be computed, with at least the columns in `read`.
+fn rows_where(condition: Expr, input: &LogicalPlan, read: &[Column]) -> DfResult<LogicalPlan> {
+    Filter::try_new(condition, Arc::new(smallest_subplan_for_columns(input, read).clone())).map(LogicalPlan::Filter)
 }
 
 /// Returns the smallest subplan that has the same combinations of values in these columns. In particular it skips the

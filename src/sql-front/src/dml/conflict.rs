@@ -134,7 +134,7 @@ impl DmlExecution<'_> {
             match found {
                 None => {
                     repeated.check_may_write(position)?;
-                    changed.push((insert_change(std::slice::from_ref(arbiter), row.clone()), row));
+                    changed.push((position, (insert_change(std::slice::from_ref(arbiter), row.clone()), row)));
                 }
                 Some(old) => pairs.push(Pair { position, old, excluded: row }),
             }
@@ -142,10 +142,12 @@ impl DmlExecution<'_> {
         for chunk in pairs.chunks(CHUNK_ROWS) {
             for (pair, new) in self.assigned_values(table, qualifier, update, chunk).await? {
                 repeated.check_may_write(pair.position)?;
-                changed.push(conditional_update(table, &pair.old, &update.set, &update.read, new)?);
+                changed.push((pair.position, conditional_update(table, &pair.old, &update.set, &update.read, new)?));
             }
         }
-        Ok(changed)
+        // Clients match the rows of RETURNING with their own by position.
+        changed.sort_by_key(|(position, _)| *position);
+        Ok(changed.into_iter().map(|(_, row)| row).collect())
     }
 
     /// Applies DO UPDATE to the existing row of each proposed one, and returns the results unchecked. Returns None

@@ -150,3 +150,18 @@ def test_a_conversion_reads_dates_in_the_order_of_its_session(pair, order, ty):
         ALTER TABLE t ALTER c TYPE {ty} USING c::{ty}""",
     )
     assert_same(pair, ["SELECT * FROM t"])
+
+
+def test_the_condition_of_a_trigger_keeps_the_zone_of_its_creation(pair):
+    execute_in_both(
+        pair,
+        """SET TIME ZONE 'Asia/Tokyo';
+        CREATE TABLE z (id int PRIMARY KEY, at timestamptz, is_late bool);
+        CREATE FUNCTION mark() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.is_late := true; RETURN NEW; END $$;
+        CREATE TRIGGER a BEFORE INSERT ON z FOR EACH ROW WHEN (NEW.at >= '2024-01-01') EXECUTE FUNCTION mark();
+        CREATE TRIGGER b BEFORE UPDATE ON z FOR EACH ROW
+            WHEN (OLD.* IS DISTINCT FROM NEW.* AND NEW.at >= '2024-01-02'::timestamptz) EXECUTE FUNCTION mark();
+        SET TIME ZONE 'America/New_York'""",
+    )
+    inserted = "INSERT INTO z VALUES (1, '2023-12-31 14:59Z'), (2, '2023-12-31 15:00Z') RETURNING is_late"
+    assert_same(pair, [inserted, "UPDATE z SET at = '2024-01-01 15:00Z' WHERE id = 1 RETURNING is_late"])

@@ -1,4 +1,4 @@
-//! Fixes the dates and times of a new view or standard body: see `time_literals`.
+//! Fixes the dates and times of a new view, standard body or condition of a trigger: see `time_literals`.
 
 use crate::body::VariableType;
 use crate::describe::parameter_types;
@@ -15,8 +15,9 @@ use postgres::datetime::DateContext;
 use postgres::types::Type;
 use sql_cluster::Schema;
 use sql_syntax::position::Position;
-use sql_syntax::walk;
-use sqlparser::ast::Query;
+use sql_syntax::printing::to_sql;
+use sql_syntax::{PUBLIC_SCHEMA, parts, walk};
+use sqlparser::ast::{Expr, Query, SelectItem};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -39,6 +40,17 @@ impl<'a> Literals<'a> {
     pub fn fix_in_view(&mut self, query: &mut Query) -> Result<()> {
         let fixed = self.fixed(Statement::Query(Box::new(query.clone())), Vec::new(), Vec::new())?;
         walk::change(query, &mut Replacer(&fixed))
+    }
+
+    /// Returns the new text of the WHEN of a trigger on this table; None if it stays.
+    ///
+    /// Errors: those of the statement's budget.
+    pub fn fix_in_condition(&mut self, mut condition: Expr, table: &str) -> Result<Option<String>> {
+        let rows = ["old", "new"].map(|name| parts::table(&[PUBLIC_SCHEMA, table], name));
+        let query = parts::select(vec![SelectItem::UnnamedExpr(condition.clone())], rows.into(), None);
+        let fixed = self.fixed(Statement::Query(Box::new(query)), Vec::new(), Vec::new())?;
+        walk::change(&mut condition, &mut Replacer(&fixed))?;
+        (!fixed.is_empty()).then(|| to_sql(condition)).transpose()
     }
 
     /// Returns the new text of a standard body.

@@ -1,7 +1,9 @@
 //! Executes the statements that create, drop, rename, enable and disable triggers.
 
 use crate::ddl::triggers::{columns_of_condition, parse_condition, resolve_function, table_of_triggers};
+use crate::ddl::warnings::warn;
 use crate::exec::Execution;
+use crate::exec::literals::Literals;
 use crate::expand::cast_calls;
 use crate::names::NameResolver;
 use crate::rights::required_rights;
@@ -87,6 +89,11 @@ impl Execution<'_> {
         let mut trigger = Trigger { function: resolve_function(&written.function, &*schema)?, ..written.clone() };
         let Some(text) = &mut trigger.condition else { return Ok(trigger) };
         cast_calls::lower_in_text(text, &*schema)?;
+        if schema.uses_binder() {
+            let mut literals = Literals::new(&*self.executor.engine, &schema);
+            *text = literals.fix_in_condition(parse_condition(text)?, &table.name)?.unwrap_or_else(|| text.clone());
+            literals.warnings.into_iter().for_each(|message| warn(message, &**self.cluster));
+        }
         trigger.rules = Rules::of_definition(&*schema).recorded;
         let condition = parse_condition(text)?;
         Box::pin(self.check_trigger_condition(table, &trigger)).await?;

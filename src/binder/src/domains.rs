@@ -25,7 +25,7 @@ pub struct Domain {
 
 impl Domain {
     /// Whether a value of this type is an array of the domain, and not a value of it.
-    pub(crate) fn is_element_of(&self, ty: &Type) -> bool {
+    pub fn is_element_of(&self, ty: &Type) -> bool {
         ty.element().is_some() && self.base.element().is_none()
     }
 }

@@ -117,6 +117,8 @@ pub struct Binder<'a> {
     style: &'a Style,
     parameters: Vec<Type>,
     are_parameters_literals: bool,
+    /// The parameters whose first use is a cast to a domain, or to an array of one.
+    domain_parameters: BTreeMap<usize, Arc<Domain>>,
     /// By `ColumnId`.
     columns: Vec<relation::Column>,
     subqueries: Vec<Subquery>,
@@ -155,6 +157,7 @@ impl<'a> Binder<'a> {
             style,
             parameters,
             are_parameters_literals: false,
+            domain_parameters: BTreeMap::new(),
             columns: Vec::new(),
             subqueries: Vec::new(),
             with_queries: Vec::new(),

@@ -35,6 +35,7 @@ pub trait Planner: Send + Sync {
 
     /// Returns the columns of a query as a client sees them. It gives a type to each parameter that is `Type::UNKNOWN`,
     /// if a use in the query implies one. One that is `Type::UNSPECIFIED` stays so, and each use reads it as a literal.
+    /// A cast to a domain gives the domain.
     ///
     /// Errors: name and type errors.
     fn describe(&self, schema: &dyn Schema, query: &Query, parameters: &mut [Type]) -> Result<Vec<Field>>;

@@ -146,3 +146,24 @@ def test_a_parameter_must_fit_the_domain_that_is_its_type(pair):
     # FROM and WHERE decide the type, although they come later in the text.
     others = ["SELECT %(c)s::code::text FROM (SELECT %(c)s::text) q", "UPDATE t SET c = %(c)s::code WHERE 'a' = %(c)s"]
     assert_same(pair, [(text, {"c": "abcd"}) for text in others])
+
+
+def test_only_the_first_use_gives_a_parameter_a_domain(pair):
+    execute_in_both(pair, "CREATE DOMAIN code AS varchar(3)")
+    uses = ["%(c)s::code::text, length(%(c)s)", "length(%(c)s), %(c)s::code::text", "(ARRAY[%(c)s]::code[])::text"]
+    assert_same(pair, [(f"SELECT {use}", {"c": value}) for use in uses for value in ("abc", "abcd")])
+
+
+def test_an_upsert_returns_its_rows_in_their_order(pair):
+    execute_in_both(pair, "CREATE TABLE t (id int PRIMARY KEY, k text UNIQUE, n int)")
+    sources = ["SELECT * FROM unnest('{4,3,2,1}'::int[], '{d,c,b,a}'::text[])", "VALUES (4, 'd'), (3, 'c'), (2, 'b')"]
+    cases = itertools.product(sources, ["id", "k"], ["excluded.id", "(SELECT t.id + 1)"], ["*", "k, xmax = 0"])
+    for source, key, value, outputs in cases:
+        execute_in_both(pair, "DELETE FROM t;\nINSERT INTO t VALUES (1, 'a'), (3, 'c')")
+        update = f"ON CONFLICT ({key}) DO UPDATE SET n = {value}"
+        assert_same(pair, [f"INSERT INTO t (id, k) {source} {update} RETURNING {outputs}"])
+
+
+def test_a_view_keeps_a_computed_flag_of_array_to_json(pair):
+    execute_in_both(pair, f"{TABLES};\nCREATE VIEW v AS SELECT id, array_to_json(ARRAY[id, v], id > 1) FROM u")
+    assert_same(pair, ["SELECT * FROM v ORDER BY id"])

@@ -13,7 +13,8 @@ use model::{Result, Value, sqlstate};
 use scalar::call::IntoValue;
 use scalar::table::{CastContext, Kind};
 use scalar::types::Category;
-use scalar::{Base, Entry, Expr, Modifier, Operation, Type, builtins, text_format};
+use scalar::{Base, Entry, Expr, Field, Modifier, Operation, Type, builtins, text_format};
+use std::sync::Arc;
 
 enum Conversion {
     None,
@@ -98,7 +99,7 @@ fn give_types_to_null_fields(records: &mut [&mut Expr]) {
         for record in built.iter_mut().filter(|it| it.operands.get(at).is_some_and(is_null)) {
             record.operands[at].ty = ty.clone();
             if let Type::Record(fields) = &mut record.ty {
-                std::sync::Arc::make_mut(fields)[at].ty = ty.clone();
+                Arc::make_mut(fields)[at].ty = ty.clone();
             }
         }
     }
@@ -124,6 +125,13 @@ impl Binder<'_> {
             let values =
                 expr.operands.into_iter().zip(&**fields).map(|(it, field)| self.coerce(it, &field.ty, context));
             return Ok(Expr::new(Operation::Record, values.collect::<Result<Vec<_>>>()?, target.clone()));
+        }
+        if let Type::Record(fields) = target
+            && fields.iter().any(|field| field.ty.modifier() != Modifier::None)
+            && !matches!(expr.ty, Type::Record(_))
+            && expr.as_constant() != Some(&Value::Null)
+        {
+            return self.read_sized_record(expr, fields, context);
         }
         let expr = if expr.ty.is_unknown() { self.give_type(expr, target)? } else { expr };
         let is_allowed = can_coerce(&expr.ty, target, context);
@@ -156,6 +164,23 @@ impl Binder<'_> {
         let entry = entry.ok_or_else(|| mismatch(format!("the type {target} takes no modifier")))?;
         let is_explicit = Expr::boolean(context == CastContext::Explicit);
         Ok(Expr::new(Operation::Call(entry), [converted, is_explicit], target.clone()))
+    }
+
+    /// Reads the text of a record, and then applies the lengths and scales of its fields.
+    fn read_sized_record(&mut self, text: Expr, fields: &Arc<[Field]>, context: CastContext) -> Result<Expr> {
+        let plain = |it: &Field| Field { name: it.name.clone(), ty: it.ty.without_modifier() };
+        let (ty, plain) = (Type::Record(Arc::clone(fields)), Type::Record(fields.iter().map(plain).collect()));
+        let subject = || Expr::new(Operation::Subject, [], plain.clone());
+        let mut values = Vec::with_capacity(fields.len());
+        for (at, field) in fields.iter().enumerate() {
+            let value = Expr::new(Operation::Field(at), [subject()], field.ty.without_modifier());
+            values.push(self.coerce(value, &field.ty, CastContext::Assignment)?);
+        }
+        let (is_null, null) =
+            (Expr::predicate(Operation::IsNull, [subject()]), Expr::constant(Value::Null, ty.clone()));
+        let sized =
+            Expr::new(Operation::Case, [is_null, null, Expr::new(Operation::Record, values, ty.clone())], ty.clone());
+        Ok(Expr::new(Operation::With, [self.coerce(text, &plain, context)?, sized], ty))
     }
 
     fn give_type(&mut self, expr: Expr, target: &Type) -> Result<Expr> {

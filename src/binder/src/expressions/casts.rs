@@ -95,6 +95,9 @@ pub fn written_type(ty: &Type) -> Option<DataType> {
 impl<'a> Binder<'a> {
     pub(super) fn cast(&mut self, operand: &'a ast::Expr, target: &DataType) -> Result<Expr> {
         let (operand, (target, domain)) = (without_parentheses(operand), self.type_or_domain(target)?);
+        if let Some(domain) = &domain {
+            self.give_domain_to_parameters(operand, domain)?;
+        }
         let bound = match operand {
             ast::Expr::Array(array) if target.element().is_some() => self.array(array, Some(&target))?,
             // As bytes, an odd number of digits would get four more bits.
@@ -110,6 +113,26 @@ impl<'a> Binder<'a> {
             self.coerce(bound, &target, CastContext::Explicit).and_then(|it| self.constrained(it, domain.as_deref()));
         let result = result.map(|it| self.without_old_modifier(it, &target));
         if let ast::Expr::Value(literal) = operand { result.map_err(at(literal.span)) } else { result }
+    }
+
+    /// A parameter without a type takes the domain itself. So a value that is too long is an error, and is not cut.
+    fn give_domain_to_parameters(&mut self, operand: &'a ast::Expr, domain: &Arc<Domain>) -> Result<()> {
+        match without_parentheses(operand) {
+            // The items for a domain over an array have the type of that array's elements.
+            ast::Expr::Array(array) if domain.base.element().is_none() => {
+                array.elem.iter().try_for_each(|it| self.nested(|binder| binder.give_domain_to_parameters(it, domain)))
+            }
+            parameter @ ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(_), .. })
+                if self.inlined.is_none() =>
+            {
+                let bound = self.expr(parameter)?;
+                if let (Operation::Parameter(position), true) = (bound.operation, bound.ty.is_unknown()) {
+                    self.domain_parameters.entry(position).or_insert_with(|| Arc::clone(domain));
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// A cast to a type without a modifier drops that of its operand. Only a result shows that, so a condition stays as

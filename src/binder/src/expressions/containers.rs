@@ -9,7 +9,7 @@ use crate::errors::{at, invalid, malformed, mismatch, unsupported};
 use crate::overloads::{array_constructor, syntax_call};
 use crate::relation::Output;
 use crate::scope::{folded, no_such_column};
-use model::{Result, sqlstate};
+use model::{Result, Value, sqlstate};
 use scalar::table::CastContext;
 use scalar::{Base, Expr, Field, Operation, Type};
 use sqlparser::ast::{self, AccessExpr, FunctionArg, FunctionArgExpr, Subscript};
@@ -133,10 +133,22 @@ impl<'a> Binder<'a> {
         let subscript = |step: &'a AccessExpr| if let AccessExpr::Subscript(it) = step { Some(it) } else { None };
         let mut steps = chain.chunk_by(|a, b| matches!((a, b), (AccessExpr::Subscript(_), AccessExpr::Subscript(_))));
         steps.try_fold(start, |value, step| match step {
-            [AccessExpr::Dot(ast::Expr::Identifier(name))] => field(value, &folded(name)).map_err(at(name.span)),
+            [AccessExpr::Dot(ast::Expr::Identifier(name))] => self.member(value, folded(name)).map_err(at(name.span)),
             [AccessExpr::Dot(_)] => Err(malformed("a dot must be followed by the name of a field")),
             _ => self.subscripted(value, &step.iter().filter_map(subscript).collect::<Vec<_>>()),
         })
+    }
+
+    /// Binds `value.name`. Unlike PostgreSQL, picodata also reads the keys of JSON in this way.
+    fn member(&mut self, value: Expr, name: String) -> Result<Expr> {
+        let (ty, key) = (value.ty.clone(), || Expr::constant(Value::Text(name.clone()), Type::TEXT));
+        match ty.base() {
+            _ if !self.catalog.is_lenient() || matches!(ty, Type::Record(_)) => field(value, &name),
+            Base::JSON => self.operator("->", [value, key()]),
+            Base::JSONB => syntax_call("subscript(jsonb,any)", vec![value, key()], ty),
+            _ if super::lenient::has_named_parts(&value) => self.named_part(value, key()),
+            _ => field(value, &name),
+        }
     }
 
     fn subscripted(&mut self, container: Expr, subscripts: &[&'a Subscript]) -> Result<Expr> {

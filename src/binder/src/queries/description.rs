@@ -1,14 +1,18 @@
 //! Describes a query to a client: the types of its parameters, and its columns with the stored ones that they repeat.
 
-use crate::Binder;
 use crate::relation::{Query, Relation, Source, Step};
+use crate::{Binder, Domain};
 use model::Result;
 use scalar::{ColumnId, Expr, Field, Operation, Type};
 use sqlparser::ast;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub struct QueryDescription {
     /// `Type::UNKNOWN` for a parameter to which the query gives no type.
     pub parameters: Vec<Type>,
+    /// The domains of those parameters that have one, as their type or as that of their elements.
+    pub domains: BTreeMap<usize, Arc<Domain>>,
     pub columns: Vec<DescribedColumn>,
 }
 
@@ -38,7 +42,7 @@ impl<'a> Binder<'a> {
         let columns = columns
             .map(|(field, output)| DescribedColumn { field, origin: self.origin(&query, &output.value) })
             .collect();
-        Ok(QueryDescription { parameters: self.parameters, columns })
+        Ok(QueryDescription { parameters: self.parameters, domains: self.domain_parameters, columns })
     }
 
     /// Errors: as `bind_query`.

@@ -183,7 +183,9 @@ impl Resolver<'_> {
         {
             return Err(not_a_row());
         }
-        if [ROW_TO_JSON, ARRAY_TO_JSON].contains(&name.as_str()) {
+        // Only the binder takes a flag that is computed.
+        let keeps_flag = list.args.len() > 1 && self.schema.uses_binder();
+        if [ROW_TO_JSON, ARRAY_TO_JSON].contains(&name.as_str()) && !keeps_flag {
             function.name = ObjectName::from(vec![Ident::new("to_json")]);
         }
         let is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);

@@ -4,6 +4,10 @@ use crate::plain_numeric::PLAIN_NUMERIC;
 use crate::statement::DeclaredType;
 use model::types::{DECIMAL_PRECISION_MAX, TypeSpelling};
 use model::{Code, ColumnType, Error, Result, Table, Value, sqlstate};
+use postgres::types::{NO_MODIFIER, Type};
+use sql_syntax::dialect::PicodataDialect;
+use sqlparser::ast::DataType;
+use sqlparser::parser::Parser;
 use std::sync::Arc;
 
 /// The type of a NUMERIC that a typed tree has computed. It has its own scale, and is text if no decimal holds it.
@@ -41,11 +45,13 @@ pub struct Field {
     pub ty: DeclaredType,
     /// Whether it is a CHAR without a length, which is held as a text with its padding.
     pub is_any_char: bool,
+    /// If it holds a row or an array of rows, as text: the type to which that text can be cast.
+    pub record_type: Option<Box<DataType>>,
 }
 
 impl Field {
     pub fn new(name: String, ty: DeclaredType) -> Self {
-        Self { name, ty, is_any_char: false }
+        Self { name, ty, is_any_char: false, record_type: None }
     }
 }
 
@@ -63,6 +69,12 @@ pub fn unconstrained_type(ty: ColumnType) -> DeclaredType {
         ColumnType::Varchar { .. } => plain_type(ColumnType::Text),
         other => plain_type(other),
     }
+}
+
+/// Names a built-in type with its length, scale or precision; None if it has none.
+pub fn sized_type(ty: Type, modifier: i32) -> Option<DataType> {
+    let written = (modifier != NO_MODIFIER).then(|| ty.format(modifier))?;
+    Parser::new(&PicodataDialect).try_with_sql(&written).and_then(|mut parser| parser.parse_data_type()).ok()
 }
 
 /// The row type of a table's visible columns.

@@ -4,7 +4,7 @@
 //! clauses, because the first use of a parameter decides its type.
 
 use super::casts::{placeholder, typed_text};
-use super::domains::sized_parameters;
+use super::domains::take_domain;
 use super::{CacheableDescription, are_literals_values};
 use crate::dml::query_of;
 use crate::expand::overloads;
@@ -57,6 +57,8 @@ pub(super) fn describe(
     let fields = describer.lenient_statement(&parsed.statement)?;
     let mut parameters = describer.parameters;
     parameters.truncate(count);
+    let inferred = parameters.iter_mut().enumerate().filter(|(at, _)| declared(*at) == Type::UNKNOWN);
+    let sized_parameters = inferred.filter_map(|(at, ty)| Some((at, take_domain(ty, schema)?))).collect();
     parameters.extend((count..given.len()).map(declared));
     parameters.iter_mut().filter(|ty| **ty == Type::UNKNOWN).for_each(|ty| *ty = Type::TEXT);
     let typed_text = typed_text(text, &parsed.statement, &parameters[..count], schema)?;
@@ -74,8 +76,6 @@ pub(super) fn describe(
     let is_general = typed_text.is_none()
         && !fields.iter().flatten().any(has_written_precision)
         && are_literals_values(text, &parsed.statement)?;
-    let mut sized_parameters = sized_parameters(parsed, schema)?;
-    sized_parameters.retain(|(at, _)| declared(*at) == Type::UNKNOWN);
     let fields = fields.map(Into::into);
     let description = Description { parameters, used_count: count, fields, typed_text, sized_parameters };
     Ok(CacheableDescription { description, version: schema.definitions_version(), is_general })
@@ -90,7 +90,21 @@ pub(super) fn parameter_types(
 ) -> Result<Vec<Option<Type>>> {
     let mut describer = Describer { engine, names: NameResolver { schema, text: "" }, parameters: declared.to_vec() };
     describer.statement(statement)?;
+    describer.parameters.iter_mut().for_each(|ty| _ = take_domain(ty, schema));
     Ok(describer.parameters.into_iter().map(|ty| (ty != Type::UNKNOWN).then_some(ty)).collect())
+}
+
+/// The columns of a statement whose parameters have these types.
+///
+/// Errors: name and type errors.
+pub(crate) fn result_fields(
+    engine: &dyn QueryEngine,
+    schema: &dyn Schema,
+    statement: &Statement,
+    parameters: &[Type],
+) -> Result<Vec<Field>> {
+    let mut describer = Describer { engine, names: NameResolver { schema, text: "" }, parameters: parameters.to_vec() };
+    describer.lenient_statement(statement).map(Option::unwrap_or_default)
 }
 
 struct Describer<'a> {

@@ -22,6 +22,8 @@ mod queries;
 mod rules;
 mod statement;
 
+pub(crate) use bound::result_fields;
+
 use crate::expand::views::for_binder::restore_for_binder;
 use crate::expand::{nextval, overloads};
 use crate::parse::Parsed;

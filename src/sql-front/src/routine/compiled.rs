@@ -67,6 +67,15 @@ impl StoredType {
     }
 }
 
+/// What a statement's description tells about a column, and its result does not.
+#[derive(Debug)]
+pub(crate) struct DescribedField {
+    /// None if it has no length, scale or precision.
+    pub ty: Option<DeclaredType>,
+    /// See `Field::record_type`.
+    pub record_type: Option<Box<DataType>>,
+}
+
 /// An expression or a statement with placeholders for its variables.
 #[derive(Debug)]
 pub(crate) struct Bound<T> {
@@ -76,10 +85,13 @@ pub(crate) struct Bound<T> {
     pub assigned: OnceLock<Vec<(Formula, ColumnType)>>,
     /// For PERFORM and a SELECT without FROM, its only expression.
     pub performed: OnceLock<Option<Formula>>,
+    /// For a statement or a call whose row a RECORD variable takes.
+    pub described: OnceLock<Arc<[DescribedField]>>,
     /// Tells it from all others in this process; None if it is bound again each time.
     pub id: Option<u64>,
     definitions_version: u64,
     path: Option<SearchPath>,
+    uses_binder: bool,
 }
 
 pub(super) fn new_statement_id() -> u64 {
@@ -177,9 +189,11 @@ fn bound<T>(
 ) -> Result<Arc<Bound<T>>> {
     let definitions_version = environment.schema.definitions_version();
     let path = current_path(environment.body, environment.schema);
+    let uses_binder = environment.schema.uses_binder();
     let fits = |known: &Bound<T>| {
         known.definitions_version == definitions_version
             && known.path == path
+            && known.uses_binder == uses_binder
             && known.has_fields_of(environment.variables)
     };
     // The rows of a transition table become part of the statement, and its name may mean a table to other calls.
@@ -189,8 +203,8 @@ fn bound<T>(
     }
     let (tree, reads) = bind()?;
     let id = (is_shared || !reads.has_tables).then(new_statement_id);
-    let (assigned, performed) = Default::default();
-    let bound = Bound { tree, reads, assigned, performed, id, definitions_version, path };
+    let (assigned, performed, described) = Default::default();
+    let bound = Bound { tree, reads, assigned, performed, described, id, definitions_version, path, uses_binder };
     Ok(if id.is_some() { cache.add(bound) } else { Arc::new(bound) })
 }
 

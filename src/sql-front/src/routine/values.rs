@@ -243,6 +243,7 @@ pub(crate) fn row_type_of_result(set: &RowSet, has_exact_numbers: bool) -> RowTy
         name: it.name.clone(),
         ty: declared(it.ty),
         is_any_char: it.ty == ResultType::ANY_CHAR,
+        record_type: None,
     };
     set.columns.iter().map(field).collect()
 }

@@ -1,7 +1,7 @@
 //! Describes a query in the terms of PostgreSQL's protocol, which has OIDs for types and tables.
 
 use crate::catalog::SchemaCatalog;
-use binder::{Binder, written_type};
+use binder::{Binder, Domain, written_type};
 use model::Result;
 use model::types::TypeSpelling;
 use model::user_type::UserType;
@@ -26,9 +26,9 @@ pub fn describe(catalog: &SchemaCatalog<'_>, query: &Query, parameters: &mut [Ba
     let binder = Binder::new(catalog, catalog.style, declared);
     let has_literals = parameters.contains(&Base::UNSPECIFIED);
     let described = if has_literals { binder.with_parameters_as_literals() } else { binder }.describe(query)?;
-    for (known, inferred) in parameters.iter_mut().zip(&described.parameters) {
+    for (at, (known, inferred)) in parameters.iter_mut().zip(&described.parameters).enumerate() {
         if *known == Base::UNKNOWN {
-            *known = inferred.base();
+            *known = described.domains.get(&at).map_or(inferred.base(), |domain| oid_of_domain(domain, inferred));
         }
     }
     let fields = described.columns.into_iter().map(|column| {
@@ -70,6 +70,12 @@ fn sent_type(ty: &Type) -> Base {
         Base::RECORD_ARRAY => Base::TEXT_ARRAY,
         other => other,
     }
+}
+
+/// `ty` is the base type of the domain, or an array of it.
+fn oid_of_domain(domain: &Domain, ty: &Type) -> Base {
+    let oid = Base::of_user_type(&domain.name);
+    oid.array().filter(|_| domain.is_element_of(ty)).unwrap_or(oid)
 }
 
 /// A parameter of a type that does not exist here is read as a literal.

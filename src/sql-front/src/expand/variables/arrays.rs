@@ -80,7 +80,9 @@ impl Binder<'_> {
         };
         let (record, name) = self.inspect_record(variable).ok()?;
         let position = record.position(name, &field).ok()?;
-        Some((Input::Field { record: variable, position }, record.fields().get(position)?.ty.ty))
+        // The elements of an array of rows need a cast.
+        let field = record.fields().get(position).filter(|field| field.record_type.is_none())?;
+        Some((Input::Field { record: variable, position }, field.ty.ty))
     }
 
     fn element_input(&mut self, array: &Expr, subscript: &Expr, depth: usize) -> Option<(Input, ColumnType)> {

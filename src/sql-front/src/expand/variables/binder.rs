@@ -5,8 +5,9 @@
 
 use super::arrays::Measure;
 use super::queries::Relation;
+use super::records::cast;
 use super::sightings::Watch;
-use crate::body::datum::{Datum, Record, RowType};
+use crate::body::datum::{Datum, Field, Record, RowType};
 use crate::body::names::{Scope, TRIGGER_ARGUMENTS};
 use crate::body::{Body, VariableConflict};
 use crate::program::variable_of_placeholder;
@@ -16,7 +17,7 @@ use sql_cluster::Schema;
 use sql_syntax::parts::select;
 use sql_syntax::walk::{self, RewritingVisitor};
 use sql_syntax::{fold_case, literal};
-use sqlparser::ast::{self, AccessExpr, BinaryOperator, Expr, Ident, Query, Subscript, ValueWithSpan};
+use sqlparser::ast::{self, AccessExpr, BinaryOperator, DataType, Expr, Ident, Query, Subscript, ValueWithSpan};
 use sqlparser::tokenizer::Span;
 
 /// Returns a query of the rows of the transition table that has this name.
@@ -176,7 +177,17 @@ impl<'a> Binder<'a> {
 
     pub(super) fn field(&mut self, record: usize, field: &str) -> Result<Expr> {
         let (value, name) = self.inspect_record(record)?;
-        Ok(self.placeholder(Input::Field { record, position: value.position(name, field)? }))
+        let position = value.position(name, field)?;
+        Ok(self.field_at(record, position, &value.fields()[position]))
+    }
+
+    /// A field holds a row as its text, which is cast back.
+    pub(super) fn field_at(&mut self, record: usize, position: usize, field: &Field) -> Expr {
+        let value = self.placeholder(Input::Field { record, position });
+        match &field.record_type {
+            Some(ty) => cast(value, DataType::clone(ty)),
+            None => value,
+        }
     }
 
     /// Finds a variable or a field by the parts of its name, whatever columns there are.
@@ -213,6 +224,9 @@ impl<'a> Binder<'a> {
         };
         let Environment { body, schema, .. } = self.environment;
         match (body.conflict, &found.field) {
+            (VariableConflict::UseColumn, None) if self.record(found.variable).is_some() && self.is_table(&parts) => {
+                Ok(None)
+            }
             _ if !self.is_column(&parts) => Ok(Some(found)),
             (_, None) if parts.len() > 1 && body.hides_implicit_columns => Ok(Some(found)),
             // An older instance would refuse the name in each call.
@@ -270,8 +284,15 @@ impl<'a> Binder<'a> {
         }
         for access in access_chain.iter_mut() {
             if let AccessExpr::Dot(Expr::Identifier(name)) = access {
-                let index = literal::expression(&Value::Text(fold_case(name).text));
-                *access = AccessExpr::Subscript(Subscript::Index { index });
+                let (span, text) = (name.span, fold_case(name).text);
+                *access = match self.environment.schema.uses_binder() {
+                    // `leave_expr` makes these names again.
+                    true if name.quote_style.is_some() => {
+                        AccessExpr::Dot(Expr::Value(ast::Value::DoubleQuotedString(text).with_span(span)))
+                    }
+                    true => AccessExpr::Dot(Expr::Value(ast::Value::SingleQuotedString(text).with_span(span))),
+                    false => AccessExpr::Subscript(Subscript::Index { index: literal::expression(&Value::Text(text)) }),
+                };
             }
         }
         let array = self.variable(root);
@@ -334,14 +355,35 @@ impl RewritingVisitor for Binder<'_> {
         self.lower_record_operation(expr)?;
         self.bind_access(expr)?;
         self.note_name(expr);
-        if !matches!(expr, Expr::Nested(_)) && self.record_named(expr).is_some() {
-            let error = Error::new(Code::Unsupported, format!("the whole record {expr} is not supported here"));
-            return Err(error.with_hint("name its fields, or convert it with to_jsonb or ::text"));
+        if let Some(record) = self.record_named(expr).filter(|_| !matches!(expr, Expr::Nested(_))) {
+            if let (Expr::Identifier(name), VariableConflict::Error) = (&*expr, self.environment.body.conflict)
+                && let name = fold_case(name).text
+                && self.is_table(std::slice::from_ref(&name))
+            {
+                return Err(self.ambiguity(&name, record));
+            }
+            *expr = self.whole_record(record)?.ok_or_else(|| {
+                Error::new(Code::Unsupported, format!("the whole record {expr} is not supported here"))
+                    .with_hint("name its fields, or convert it with to_jsonb or ::text")
+            })?;
         }
         match self.reference(expr)? {
             Some(Reference { variable, field: Some(field) }) => *expr = self.field(variable, &field)?,
             Some(Reference { variable, field: None }) => *expr = self.placeholder(Input::Variable(variable)),
             None => {}
+        }
+        Ok(())
+    }
+
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        let Expr::CompoundFieldAccess { access_chain, .. } = expr else { return Ok(()) };
+        for access in access_chain {
+            let AccessExpr::Dot(Expr::Value(ValueWithSpan { value, span })) = access else { continue };
+            *access = AccessExpr::Dot(Expr::Identifier(match value {
+                ast::Value::DoubleQuotedString(name) => Ident::with_quote_and_span('"', *span, name.clone()),
+                ast::Value::SingleQuotedString(name) => Ident::with_span(*span, name.clone()),
+                _ => continue,
+            }));
         }
         Ok(())
     }

@@ -99,12 +99,17 @@ impl Binder<'_> {
         })
     }
 
+    /// Whether a name is that of an item in FROM, and so of its whole row.
+    pub(super) fn is_table(&self, parts: &[String]) -> bool {
+        self.levels.iter().flatten().any(|relation| matches!(parts, [it] if *it == relation.name))
+    }
+
     /// The record that `name.*` stands for, unless that is a table.
     pub(super) fn record_of_wildcard(&self, name: &ObjectName) -> Option<usize> {
         let parts = name_parts(name);
-        let is_table = self.levels.iter().flatten().any(|relation| matches!(&parts[..], [it] if *it == relation.name));
         let found = self.find(&parts).filter(|it| it.field.is_none() && self.record(it.variable).is_some())?;
-        (!is_table || self.environment.body.conflict == VariableConflict::UseVariable).then_some(found.variable)
+        (!self.is_table(&parts) || self.environment.body.conflict == VariableConflict::UseVariable)
+            .then_some(found.variable)
     }
 
     /// Binds a statement.

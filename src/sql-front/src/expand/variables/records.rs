@@ -5,18 +5,26 @@
 //! | `r.*` in a select list, VALUES or ROW   | its fields                                               |
 //! | `r IS NULL`, `to_json(r)`, `r::text`    | a placeholder whose value the interpreter computes       |
 //! | `r IS DISTINCT FROM s`, `r = s`         | comparisons of the fields                                |
+//! | any other use, for the binder           | its text, with a cast to a type with its fields          |
 //! | `coalesce(r, s)`, CASE of records       | a CASE of whatever is needed of each                     |
 
 use super::arrays::is_self_contained;
 use super::binder::{Binder, Input, RecordView, shifted};
 use super::queries::name_parts;
-use crate::body::datum::{RowType, row_type_of};
+use crate::body::datum::{Field, RowType, row_type_of, sized_type};
+use crate::expand::calls::functions_named;
+use crate::expand::inlining::inlinable_query;
 use crate::expand::row_arguments::takes_rows;
 use crate::parse::name_scope::NameScope;
 use crate::statement::Statement;
+use model::routine::{Returns, Routine};
 use model::{Code, Error, Result, Value, sqlstate, text};
+use postgres::types::Type;
+use sql_syntax::call::builtin_call;
+use sql_syntax::interpreted::ALL_FIELDS;
 use sql_syntax::literal;
-use sql_syntax::parts::{select, without_joins};
+use sql_syntax::parts::{alias, column, derived_table, quoted, select, without_joins};
+use sql_syntax::stored_value::declared_type;
 use sql_syntax::types::{column_type, user_type_name};
 use sql_syntax::whole_rows::{ROW_TO_JSON, takes_row_as_json, takes_row_as_text};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
@@ -24,6 +32,7 @@ use sqlparser::ast::{
     self, BinaryOperator, CaseWhen, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
     FunctionArguments, ObjectName, SelectItem, TableFactor, UnaryOperator,
 };
+use std::sync::Arc;
 
 /// The kind of value that the place of an expression needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,8 +53,12 @@ pub(crate) enum Computation<F> {
         items: Vec<F>,
         ty: Option<RowType>,
     },
-    /// The call of a function that returns a row, as a query.
-    Call(Box<Statement>),
+    /// The call of a function that returns a row, as a query. With `has_null_flag`, one more column tells whether the
+    /// row itself is NULL.
+    Call {
+        query: Box<Statement>,
+        has_null_flag: bool,
+    },
 }
 
 /// The scalar that is needed of a record.
@@ -109,13 +122,23 @@ fn negated(expr: Expr) -> Expr {
     Expr::UnaryOp { op: UnaryOperator::Not, expr: nested(expr) }
 }
 
-fn cast(expr: Expr, data_type: DataType) -> Expr {
+pub(super) fn cast(expr: Expr, data_type: DataType) -> Expr {
     Expr::Cast { kind: CastKind::Cast, expr: Box::new(expr), data_type, array: false, format: None }
 }
 
 pub(super) fn case(operand: Option<Box<Expr>>, conditions: Vec<CaseWhen>, otherwise: Expr) -> Expr {
     let (case_token, end_token) = (AttachedToken::empty(), AttachedToken::empty());
     Expr::Case { case_token, end_token, operand, conditions, else_result: Some(Box::new(otherwise)) }
+}
+
+/// Builds `SELECT (row).*, CAST(row AS TEXT) IS NULL FROM (SELECT call AS row)`.
+fn fields_with_null_flag(call: Expr) -> Box<Statement> {
+    let inner = select(vec![SelectItem::ExprWithAlias { expr: call, alias: quoted("row") }], Vec::new(), None);
+    let access_chain = vec![ast::AccessExpr::Dot(Expr::Identifier(quoted(ALL_FIELDS)))];
+    let fields = Expr::CompoundFieldAccess { root: nested(column("call", "row")), access_chain };
+    let is_null = Expr::IsNull(Box::new(cast(column("call", "row"), DataType::Text)));
+    let from = vec![without_joins(derived_table(inner, alias("call")))];
+    Box::new(Statement::Query(Box::new(select([fields, is_null].map(SelectItem::UnnamedExpr).into(), from, None))))
 }
 
 /// Joins conditions with OR in a balanced tree, so that a wide row does not exceed the limits on depth.
@@ -162,17 +185,76 @@ impl Binder<'_> {
         }
         if let Expr::Function(function @ Function { args: FunctionArguments::List(list), .. }) = unnested(expr)
             && expected == Expected::Record
-            && built_in_name(function).is_empty()
+            && (built_in_name(function).is_empty() || self.populates_record(function))
         {
+            if self.may_return_null_row(function) {
+                let mut call = unnested(expr).clone();
+                self.expression(&mut call)?;
+                return Ok(Computation::Call { query: fields_with_null_flag(call), has_null_flag: true });
+            }
             let (name, args) = (function.name.clone(), list.args.clone());
             let call = TableFactor::Function { lateral: false, name, args, with_ordinality: false, alias: None };
             let query = select(vec![SelectItem::Wildcard(Default::default())], vec![without_joins(call)], None);
-            let mut statement = Box::new(Statement::Query(Box::new(query)));
-            return self.statement(&mut statement).map(|()| Computation::Call(statement));
+            let mut query = Box::new(Statement::Query(Box::new(query)));
+            return self.statement(&mut query).map(|()| Computation::Call { query, has_null_flag: false });
         }
         let mut value = expr.clone();
         self.measures_arrays = is_self_contained(expr);
-        self.expression(&mut value).map(|()| Computation::Scalar(compile(value)))
+        self.expression(&mut value)?;
+        // A field that holds a row needs no query to give its text.
+        if let Expr::Cast { expr: text, data_type: DataType::Struct(..), .. } = value {
+            value = *text;
+        }
+        Ok(Computation::Scalar(compile(value)))
+    }
+
+    /// In FROM, such a row would be one of NULLs. An inlined function always has a row.
+    fn may_return_null_row(&self, call: &Function) -> bool {
+        let schema = self.environment.schema;
+        let has_one_row = |it: &Arc<Routine>| match it.returns {
+            Returns::RowOf { .. } => !it.returns.is_set(),
+            Returns::Record { is_set } => !is_set && it.outputs().count() > 1 && !it.has_row_outputs(),
+            _ => false,
+        };
+        let is_interpreted = |it: &Arc<Routine>| matches!(inlinable_query(it, schema), Ok(None));
+        let called =
+            functions_named(&call.name, schema).filter(|_| schema.uses_binder() && built_in_name(call).is_empty());
+        called.is_some_and(|it| it.functions.iter().all(has_one_row) && it.functions.iter().any(is_interpreted))
+    }
+
+    /// Whether this is a call such as `jsonb_populate_record(NEW, changes)`.
+    fn populates_record(&self, call: &Function) -> bool {
+        let FunctionArguments::List(list) = &call.args else { return false };
+        let base = list.args.first().and_then(argument_value);
+        matches!(built_in_name(call).as_str(), "json_populate_record" | "jsonb_populate_record")
+            && self.environment.schema.uses_binder()
+            && base.is_some_and(|base| self.record_named(&base).is_some())
+    }
+
+    /// A record as one value. None without the binder, or if the record has no fields.
+    pub(super) fn whole_record(&mut self, record: usize) -> Result<Option<Expr>> {
+        let fields = self.inspect_record(record)?.0.fields();
+        let field = |it: &Field| {
+            let (ty, modifier) = Type::of_spelling(it.ty.ty, it.ty.spelling);
+            let own = || sized_type(ty, modifier).unwrap_or_else(|| declared_type(it.ty.ty, it.ty.spelling));
+            let field_type = it.record_type.as_deref().cloned().unwrap_or_else(own);
+            ast::StructField { field_name: Some(quoted(&it.name)), field_type, options: None }
+        };
+        if !self.environment.schema.uses_binder() || fields.is_empty() {
+            return Ok(None);
+        }
+        let fields = fields.iter().map(field).collect();
+        let text = self.placeholder(Input::Record(record, RecordView::Argument));
+        Ok(Some(cast(text, DataType::Struct(fields, ast::StructBracketKind::Parentheses))))
+    }
+
+    /// The interpreter would write the rows in a record's fields as strings.
+    fn json_of_record(&mut self, record: usize) -> Result<Expr> {
+        let has_rows = self.inspect_record(record)?.0.fields().iter().any(|field| field.record_type.is_some());
+        match if has_rows { self.whole_record(record)? } else { None } {
+            Some(row) => Ok(builtin_call("to_json", [row])),
+            None => Ok(self.placeholder(Input::Record(record, RecordView::Json))),
+        }
     }
 
     /// The variable of the record that an expression names, as `r` or as `r.*`.
@@ -209,6 +291,7 @@ impl Binder<'_> {
         });
         if let Some(variable) = self.record_named(record) {
             return match part {
+                Part::View(RecordView::Json) => self.json_of_record(variable),
                 Part::View(view) => Ok(self.placeholder(Input::Record(variable, view))),
                 Part::Field(field) => self.field(variable, field),
                 Part::Position => Ok(literal::expression(&Value::Integer(variable as i64))),
@@ -243,9 +326,7 @@ impl Binder<'_> {
     pub(super) fn named_fields(&mut self, record: usize) -> Result<Vec<(String, Expr)>> {
         let (value, name) = self.inspect_record(record)?;
         let fields = value.known_fields(name)?.iter().enumerate();
-        Ok(fields
-            .map(|(position, it)| (it.name.clone(), self.placeholder(Input::Field { record, position })))
-            .collect())
+        Ok(fields.map(|(position, it)| (it.name.clone(), self.field_at(record, position, it))).collect())
     }
 
     /// Replaces each `r.*` of a list with the fields of the record.

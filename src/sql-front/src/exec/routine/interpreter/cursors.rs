@@ -181,11 +181,10 @@ impl Interpreter<'_> {
         }
         let bound = compiled.body.variables[open.cursor].cursor.as_ref().map(|bound| &bound.query);
         let query = open.query.as_ref().or(bound).ok_or_else(|| Error::internal("a cursor has no query"))?;
-        let (set, keyed) = match self.rows_with_keys(query).await? {
-            Some((set, table)) => (set, Some(table)),
-            None => (self.rows_of(query).await?, None),
+        let ((ty, set), keyed) = match self.rows_with_keys(query).await? {
+            Some((rows, table)) => (rows, Some(table)),
+            None => (self.rows_of(query, true).await?, None),
         };
-        let ty = self.row_type(&set);
         let cursor = Cursor { can_scroll: open.can_scroll, ..Cursor::new(id, name.clone(), set, ty, keyed)? };
         self.assign(&Target::whole(open.cursor), Datum::Scalar(Scalar::text(name)))?;
         self.memory.grow(cursor.bytes())?;

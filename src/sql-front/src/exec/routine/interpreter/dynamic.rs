@@ -5,6 +5,7 @@
 //! to the executor.
 
 use super::memory::{check_value_size, datum_bytes};
+use super::record_types::Described;
 use super::{Interpreter, set_implicit_variables};
 use crate::body::datum::{Datum, Scalar, plain_type};
 use crate::body::{Action, Body, Expression, Source, Step, VariableType};
@@ -22,7 +23,12 @@ fn type_of(argument: &Datum) -> VariableType {
 }
 
 impl Interpreter<'_> {
-    pub(super) async fn execute_command(&self, command: &Expression, using: &[Expression]) -> Result<StatementResult> {
+    pub(super) async fn execute_command(
+        &self,
+        command: &Expression,
+        using: &[Expression],
+        is_for_record: bool,
+    ) -> Result<(StatementResult, Described)> {
         let command = self.scalar(command).await?;
         let text = output_text(&command, &self.style())?.ok_or_else(|| {
             Error::precise(Code::Procedure, sqlstate::NULL_VALUE_NOT_ALLOWED, "the text of EXECUTE is NULL")
@@ -42,15 +48,22 @@ impl Interpreter<'_> {
             !arguments.is_empty() || self.has_transition_tables() || execution.names_other_session_user(&text);
         let parse = || parse_dynamic(&text, arguments.iter().map(type_of).collect(), &*execution.cluster.schema());
         let Some(body) = needs_binding.then(parse).flatten() else {
-            let values = arguments.into_iter().map(|argument| self.scalar_of(argument).map(|it| it.value));
-            let values: Vec<Value> = values.collect::<Result<_>>()?;
-            return execution.execute_dynamic(&text, &values).await;
+            let mut inputs = Inputs::default();
+            arguments.into_iter().try_for_each(|argument| self.scalar_of(argument).map(|it| _ = inputs.add(it)))?;
+            let result = execution.execute_dynamic(&text, &inputs.values).await?;
+            return Ok((
+                result,
+                if is_for_record { self.describe_text(&text, &inputs)? } else { Described::default() },
+            ));
         };
         if body.may_write {
             execution.require_transaction().await?;
         }
         let (statement, inputs) = self.bind_dynamic(&body, arguments)?;
-        self.execute_bound(&statement, inputs, &text, &|_| Ok(())).await.map_err(Error::without_position)
+        let kept = is_for_record.then(|| inputs.clone());
+        let result =
+            self.execute_bound(&statement, inputs, &text, &|_| Ok(())).await.map_err(Error::without_position)?;
+        Ok((result, kept.map(|inputs| self.describe(&statement, &inputs)).transpose()?.unwrap_or_default()))
     }
 
     fn bind_dynamic(&self, body: &Body, mut variables: Vec<Datum>) -> Result<(Statement, Inputs)> {

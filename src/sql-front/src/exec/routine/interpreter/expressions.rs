@@ -2,6 +2,7 @@
 
 use super::Interpreter;
 use super::memory::{check_retried_size, check_value_size, row_bytes};
+use super::record_types::refined;
 use super::trees::{Evaluated, Parameters};
 use crate::body::Expression;
 use crate::body::datum::{Datum, Record, Scalar, plain_type};
@@ -57,6 +58,13 @@ pub(in crate::exec::routine) fn holds(condition: Value) -> Result<bool> {
     Ok(truth == Value::Boolean(true))
 }
 
+/// Takes the last field off the row of a `Computation::Call`.
+fn without_null_flag(Record { ty, mut values }: Record) -> Record {
+    let is_null = values.as_mut().and_then(Vec::pop) == Some(Value::Boolean(true));
+    let ty = ty.map(|fields| fields[..fields.len().saturating_sub(1)].into());
+    Record { ty, values: values.filter(|_| !is_null) }
+}
+
 impl Interpreter<'_> {
     /// Calls `bind` with the state on which the meaning of the body's names depends.
     pub(super) fn with_environment<T>(&self, bind: impl FnOnce(Environment<'_>) -> T) -> T {
@@ -110,9 +118,12 @@ impl Interpreter<'_> {
                     None => row,
                 })
             }
-            Computation::Call(query) => {
+            Computation::Call { query, has_null_flag } => {
                 let inputs = self.read_inputs(parameters)?;
-                Datum::Record(Box::pin(self.only_row(query, bound.id, inputs)).await?)
+                let row = Box::pin(self.only_row(query, bound.id, inputs)).await?;
+                let row = if *has_null_flag { without_null_flag(row) } else { row };
+                let described = self.describe_bound(&bound, query)?;
+                Datum::Record(Record { ty: row.ty.map(|ty| refined(ty, &described)), ..row })
             }
         })
     }

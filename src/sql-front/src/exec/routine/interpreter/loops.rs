@@ -1,7 +1,7 @@
 //! Runs loops. They check the statement's deadline, so that an endless loop ends with it.
 
 use super::{Flow, Interpreter};
-use crate::body::datum::{Datum, Scalar};
+use crate::body::datum::{Datum, RowType, Scalar};
 use crate::body::{Expression, IntegerRange, Jump, Loop, LoopKind, Open, Source, Target};
 use crate::routine::values::{null_row, read_row};
 use model::msgpack::Reader;
@@ -118,20 +118,20 @@ impl Interpreter<'_> {
     }
 
     async fn query_loop(&mut self, looped: &Loop, targets: &[Target], source: &Source) -> Result<Outcome> {
-        let set = self.rows_of(source).await?;
+        let (ty, set) = self.rows_of(source, self.takes_row_type(targets)).await?;
         self.memory.grow(set.rows.len())?;
-        let outcome = self.iterate_rows(looped, targets, &set).await;
+        let outcome = self.iterate_rows(looped, targets, &set, &ty).await;
         self.memory.shrink(set.rows.len());
         outcome
     }
 
-    async fn iterate_rows(&mut self, looped: &Loop, targets: &[Target], set: &RowSet) -> Result<Outcome> {
-        let (ty, mut reader) = (self.row_type(set), Reader::new(&set.rows));
+    async fn iterate_rows(&mut self, looped: &Loop, targets: &[Target], set: &RowSet, ty: &RowType) -> Result<Outcome> {
+        let mut reader = Reader::new(&set.rows);
         if set.count == 0 {
-            self.assign_row(targets, null_row(&ty))?;
+            self.assign_row(targets, null_row(ty))?;
         }
         for _ in 0..set.count {
-            self.assign_row(targets, read_row(&mut reader, &ty)?)?;
+            self.assign_row(targets, read_row(&mut reader, ty)?)?;
             if let Some(flow) = self.iterate(looped).await? {
                 return Ok(Outcome::left(flow));
             }

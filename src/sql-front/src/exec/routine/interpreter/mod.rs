@@ -10,6 +10,7 @@
 //! | `trees`, `calls`, `cache` | evaluate typed trees; call their functions; run steps without a lookup |
 //! | `statements`, `dynamic`, `cursors` | SQL statements and their rows; EXECUTE; cursors |
 //! | `writes`, `positioned` | compute the values of a write without a query; WHERE CURRENT OF |
+//! | `record_types` | the types that a RECORD takes from a statement |
 //! | `errors` | RAISE, handlers and diagnostics |
 //! | `results` | the rows that the routine returns |
 //! | `triggers` | the variables and the transition tables of a trigger |
@@ -27,6 +28,7 @@ mod expressions;
 mod loops;
 mod memory;
 mod positioned;
+mod record_types;
 mod results;
 mod statements;
 mod trees;

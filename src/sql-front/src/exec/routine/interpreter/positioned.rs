@@ -4,7 +4,9 @@
 //! the condition that a row has the key of the current one.
 
 use super::Interpreter;
+use super::record_types::refined;
 use crate::body::Source;
+use crate::body::datum::RowType;
 use crate::names::{NameResolver, Relation};
 use crate::routine::formula::Inputs;
 use crate::statement::Statement;
@@ -20,14 +22,17 @@ use std::sync::Arc;
 impl Interpreter<'_> {
     /// Runs the query of a cursor with the primary key after its columns, and returns its table. Returns None, without
     /// running it, if the body has no use for the key or the rows are not those of one table.
-    pub(super) async fn rows_with_keys(&self, source: &Source) -> Result<Option<(RowSet, Arc<Table>)>> {
+    pub(super) async fn rows_with_keys(&self, source: &Source) -> Result<Option<((RowType, RowSet), Arc<Table>)>> {
         let (Source::Sql(sql), false) = (source, self.compiled.body.positioned.is_empty()) else { return Ok(None) };
         let bound = self.with_environment(|environment| self.compiled.statement(sql, environment))?;
         let Statement::Query(mut query) = bound.tree.clone() else { return Ok(None) };
         let Some(table) = self.add_key(&mut query, &*self.schema()) else { return Ok(None) };
         let inputs = Inputs::read(&bound.reads.inputs, &self.variables, &self.style())?;
         match self.execute_bound(&Statement::Query(query), inputs, &self.routine.body, &|_| Ok(())).await? {
-            StatementResult::Rows(set) => Ok(Some((set, table))),
+            StatementResult::Rows(set) => {
+                let ty = refined(self.row_type(&set), &self.describe_bound(&bound, &bound.tree)?);
+                Ok(Some(((ty, set), table)))
+            }
             _ => Err(Error::internal("the query of a cursor has returned no rows")),
         }
     }

@@ -13,7 +13,8 @@ use crate::routine::operands::{argument_of, as_operand};
 use crate::routine::values::{as_column, read_row};
 use model::msgpack::{Reader, write_array_len};
 use model::routine::{Language, Returns, Routine, RoutineKind};
-use model::{Code, ColumnType, Error, Result, Value, sqlstate};
+use model::types::TypeSpelling;
+use model::{Code, ColumnType, Error, Result, Value, precision, sqlstate};
 use sql_cluster::result::{ResultColumns, RowSet, StatementResult};
 use sql_syntax::fold_case;
 use sqlparser::ast::Expr;
@@ -24,6 +25,8 @@ use std::borrow::Cow;
 pub(super) struct ResultRows {
     /// Empty if the routine returns nothing.
     types: Vec<ColumnType>,
+    /// For the row type of a table, the spellings of its columns, which have the precisions of times.
+    spellings: Vec<Option<TypeSpelling>>,
     values: Vec<Vec<Value>>,
     encoded: Vec<u8>,
     count: usize,
@@ -60,6 +63,9 @@ impl Interpreter<'_> {
             self.set_arguments(arguments)?;
         }
         self.result.is_operand = has_operands;
+        if let Some(table) = self.routine.row_type_table().and_then(|name| self.schema().table(name)) {
+            self.result.spellings = table.visible_positions().map(|at| table.columns[at].spelling).collect();
+        }
         self.run_with_result(columns).await?;
         Ok(std::mem::take(&mut self.result.values))
     }
@@ -103,6 +109,11 @@ impl Interpreter<'_> {
         if self.routine.returns.is_set() || self.result.count > 0 {
             return Ok(());
         }
+        // A typed tree takes no row for NULL, which differs from a row of NULLs.
+        let has_null_rows = self.result.is_operand && self.expected_result() == Expected::Record;
+        if self.routine.language == Language::Sql && has_null_rows {
+            return Ok(());
+        }
         if self.result.types.is_empty() || self.routine.language == Language::Sql {
             return self.add_converted(vec![Value::Null; self.result.types.len()]);
         }
@@ -110,7 +121,7 @@ impl Interpreter<'_> {
             return self.add_outputs();
         }
         let returned = self.take_returned()?;
-        self.add_returned(returned)
+        if has_null_rows && returned.is_null() { Ok(()) } else { self.add_returned(returned) }
     }
 
     /// The value after RETURN.
@@ -196,7 +207,15 @@ impl Interpreter<'_> {
 
     fn converted(&self, row: Vec<Scalar>) -> Result<Vec<Value>> {
         self.check_width(row.len())?;
-        row.into_iter().zip(&self.result.types).map(|(scalar, ty)| self.result_value(scalar, *ty)).collect()
+        let convert = |(at, (scalar, ty)): (usize, (Scalar, &ColumnType))| {
+            let value = self.result_value(scalar, *ty)?;
+            match self.result.spellings.get(at) {
+                // The table declares this scale, so its zeros are no padding.
+                Some(None) if *ty == PLAIN_NUMERIC => value.coerce(*ty),
+                spelling => precision::fit(value, spelling.copied().flatten()),
+            }
+        };
+        row.into_iter().zip(&self.result.types).enumerate().map(convert).collect()
     }
 
     fn result_value(&self, scalar: Scalar, ty: ColumnType) -> Result<Value> {

@@ -2,9 +2,10 @@
 
 use super::Interpreter;
 use super::assignments::Change;
+use super::record_types::{Described, refined};
 use super::trees::{Evaluated, Parameters};
 use super::writes::with_computed_values;
-use crate::body::datum::Datum;
+use crate::body::datum::{Datum, RowType};
 use crate::body::{Destination, Fragment, Source, Target};
 use crate::dml::RowCheck;
 use crate::exec::routine::cached_plans::Template;
@@ -12,7 +13,7 @@ use crate::exec::routine::nested_statements::Nested;
 use crate::expand::overloads::resolve_procedure;
 use crate::expand::variables::Input;
 use crate::program::variable_of_placeholder;
-use crate::routine::compiled::Bound;
+use crate::routine::compiled::{Bound, DescribedField};
 use crate::routine::formula::{Formula, Inputs};
 use crate::routine::typed::{cast_overloaded_arguments, convert_reals, with_variable_casts};
 use crate::routine::values::first_row;
@@ -123,29 +124,42 @@ impl Interpreter<'_> {
         self.inputs(&bound.reads.inputs, &self.variables).map(|inputs| (bound, inputs))
     }
 
-    async fn execute(&self, source: &Source, check: RowCheck<'_>) -> Result<StatementResult> {
+    /// Also describes the rows, if they are for a RECORD.
+    async fn execute(
+        &self,
+        source: &Source,
+        check: RowCheck<'_>,
+        is_for_record: bool,
+    ) -> Result<(StatementResult, Described)> {
         match source {
             Source::Sql(sql) => {
                 let (bound, mut inputs) = self.bind_statement(sql)?;
                 let computed = self.compute_values(&bound, &mut inputs);
                 let build = || with_computed_values(&bound, &computed, &*self.schema());
-                if let Some(cursor) = self.compiled.body.positioned.get(&sql.id) {
+                let result = if let Some(cursor) = self.compiled.body.positioned.get(&sql.id) {
                     let mut own = Box::new(build());
                     self.restrict_to_current_row(&mut own, *cursor, &mut inputs)?;
-                    return Box::pin(self.execute_bound(&own, inputs, &self.routine.body, check)).await;
-                }
-                let nested = Nested { check, ..Nested::plain(&bound.tree) };
-                self.execute_cached(nested, bound.id, &computed, &build, inputs).await
+                    Box::pin(self.execute_bound(&own, inputs, &self.routine.body, check)).await?
+                } else {
+                    let nested = Nested { check, ..Nested::plain(&bound.tree) };
+                    self.execute_cached(nested, bound.id, &computed, &build, inputs).await?
+                };
+                Ok((
+                    result,
+                    if is_for_record { self.describe_bound(&bound, &bound.tree)? } else { Described::default() },
+                ))
             }
-            Source::Utility(text) => self.execution().execute_dynamic(text, &[]).await,
-            Source::Dynamic { command, arguments } => Box::pin(self.execute_command(command, arguments)).await,
+            Source::Utility(text) => Ok((self.execution().execute_dynamic(text, &[]).await?, Described::default())),
+            Source::Dynamic { command, arguments } => {
+                Box::pin(self.execute_command(command, arguments, is_for_record)).await
+            }
         }
     }
 
     /// Runs the statement of a loop or of a cursor.
-    pub(super) async fn rows_of(&self, source: &Source) -> Result<RowSet> {
-        match self.execute(source, &|_| Ok(())).await? {
-            StatementResult::Rows(set) => Ok(set),
+    pub(super) async fn rows_of(&self, source: &Source, is_for_record: bool) -> Result<(RowType, RowSet)> {
+        match self.execute(source, &|_| Ok(()), is_for_record).await? {
+            (StatementResult::Rows(set), described) => Ok((refined(self.row_type(&set), &described), set)),
             _ => Err(no_result_error()),
         }
     }
@@ -167,12 +181,13 @@ impl Interpreter<'_> {
             _ if !self.is_basic() => Ok(()),
             Destination::Into { targets, is_strict } => {
                 is_strict.then(|| check_single_row(set)).transpose()?;
-                self.changes_into(targets, set).and_then(|_| check_one_changed_row(statement, set))
+                self.changes_into(targets, set, &[]).and_then(|_| check_one_changed_row(statement, set))
             }
             Destination::Result => self.check_result_rows(set),
             Destination::Nowhere | Destination::Discard => Ok(()),
         };
-        let result = self.execute(source, &check).await?;
+        let is_for_record = matches!(destination, Destination::Into { targets, .. } if self.takes_row_type(targets));
+        let (result, described) = self.execute(source, &check, is_for_record).await?;
         self.count_rows(statement, &result);
         if matches!(destination, Destination::Result) || statement.is_some_and(sets_found) {
             self.set_found(self.row_count > 0);
@@ -181,7 +196,7 @@ impl Interpreter<'_> {
             (Destination::Into { targets, is_strict }, StatementResult::Rows(set)) => {
                 is_strict.then(|| check_single_row(set)).transpose()?;
                 check_one_changed_row(statement, set)?;
-                self.changes_into(targets, set)?.into_iter().try_for_each(|change| self.apply(change))
+                self.changes_into(targets, set, &described)?.into_iter().try_for_each(|change| self.apply(change))
             }
             (Destination::Result, StatementResult::Rows(set)) => self.add_result_rows(set),
             (Destination::Into { .. } | Destination::Result, _) => Err(no_result_error()),
@@ -242,11 +257,11 @@ impl Interpreter<'_> {
         self.is_basic() && compiled.is_none_or(|procedure| procedure.script_for(&*schema).is_none())
     }
 
-    fn changes_into(&self, targets: &[Target], set: &RowSet) -> Result<Vec<Change>> {
+    fn changes_into(&self, targets: &[Target], set: &RowSet, described: &[DescribedField]) -> Result<Vec<Change>> {
         if self.is_basic() && set.columns.len() != targets.len() {
             return Err(column_count_error(set.columns.len(), targets.len()));
         }
-        self.changes_for_row(targets, first_row(set, &self.row_type(set))?)
+        self.changes_for_row(targets, first_row(set, &refined(self.row_type(set), described))?)
     }
 
     /// The variables that a CALL passes for output parameters, in the order of those.

@@ -23,6 +23,7 @@ pub mod convert;
 pub mod date_input;
 mod date_trunc;
 pub mod deferred_error;
+mod determination;
 mod digests;
 pub mod exact_numeric;
 mod float_aggregates;

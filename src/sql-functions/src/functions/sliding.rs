@@ -5,6 +5,7 @@
 //! of two stacks, and its result is merged from two partial states. Each row is aggregated at most twice, and nothing
 //! is subtracted.
 
+use super::determination::corrected;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{DataType, FieldRef, Schema};
 use datafusion::error::Result as DfResult;
@@ -65,7 +66,7 @@ impl AggregateUDFImpl for SlidingAggregate {
     }
 
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
-        self.inner.accumulator(args)
+        self.inner.accumulator(args).map(|it| corrected(self.name(), it))
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {
@@ -90,7 +91,8 @@ impl AggregateUDFImpl for SlidingAggregate {
             exprs: args.exprs.to_vec(),
             expr_fields: args.expr_fields.to_vec(),
         };
-        Ok(Box::new(FrameAccumulator { newer: call.accumulator()?, call, older: Vec::new(), newer_rows: Vec::new() }))
+        let frame = FrameAccumulator { newer: call.accumulator()?, call, older: Vec::new(), newer_rows: Vec::new() };
+        Ok(corrected(self.name(), Box::new(frame)))
     }
 }
 

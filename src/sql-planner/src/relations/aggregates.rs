@@ -125,11 +125,10 @@ impl Planner<'_> {
             },
             _ if value.form.is_floating() => {
                 let number = |it| Ok(cast(self.key(it, Purpose::Equality)?, DataType::Float64));
-                let numbers = values.iter().map(number).collect::<DfResult<Vec<_>>>()?;
-                if name == "regr_r2" {
-                    return self.determination(plain(name, numbers.clone()), plain("regr_sxx", numbers), parts);
-                }
-                Some(plain(if name == "variance" { "var_samp" } else { name }, numbers))
+                Some(plain(
+                    if name == "variance" { "var_samp" } else { name },
+                    values.iter().map(number).collect::<DfResult<_>>()?,
+                ))
             }
             _ => None,
         };
@@ -140,16 +139,6 @@ impl Planner<'_> {
             }
             None => self.over_collected_rows(written, ty, parts),
         }
-    }
-
-    /// A horizontal line fits a constant `y` perfectly, but the engine's `regr_r2` is then NULL.
-    fn determination(&mut self, r2: Part, spread_of_x: Part, parts: &mut Parts) -> DfResult<Expr> {
-        let ty = r2.ty.clone();
-        let [zero, one, null] =
-            [Value::Double(0.0), Value::Double(1.0), Value::Null].map(|it| Expr::constant(it, ty.clone()));
-        let has_line = call(">(float8,float8)", [self.add_part(parts, spread_of_x), zero], Type::BOOL)?;
-        let otherwise = Expr::new(Operation::Case, [has_line, one, null], ty.clone());
-        Ok(Expr::new(Operation::Coalesce, [self.add_part(parts, r2), otherwise], ty))
     }
 
     fn extreme(&self, name: &'static str, value: &Lowered, parts: &Parts) -> DfResult<Option<Part>> {

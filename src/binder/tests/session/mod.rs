@@ -186,6 +186,10 @@ impl Session {
                     Value::Array(values) => values,
                     _ => Vec::new(),
                 };
+                // Nothing here counts memory, and nested series can have billions of rows.
+                if start + values.len() > 1_000_000 {
+                    return Err(unsupported("running a query with so many rows"));
+                }
                 rows.resize(rows.len().max(start + values.len()), row.clone());
                 rows[start..].iter_mut().zip(values).for_each(|(row, value)| row[call.column.0] = value);
             }

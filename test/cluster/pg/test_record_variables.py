@@ -23,9 +23,8 @@ SOURCES = [
 
 def run_each(pair, bodies, name="f"):
     for number, body in enumerate(bodies):
-        declarations = "DECLARE r record; q record; c refcursor; v t;"
-        definition = f"CREATE FUNCTION {name}{number}(k int) RETURNS text LANGUAGE plpgsql AS $$ {declarations} BEGIN {body} END $$"
-        execute_in_both(pair, definition)
+        block = f"DECLARE r record; q record; c refcursor; v t; BEGIN {body} END"
+        execute_in_both(pair, f"CREATE FUNCTION {name}{number}(k int) RETURNS text LANGUAGE plpgsql AS $$ {block} $$")
         assert_same(pair, [f"SELECT {name}{number}({key}) -- {body}" for key in (1, 2)])
 
 
@@ -105,9 +104,13 @@ def test_a_function_without_a_row_returns_null_and_not_a_row_of_nulls(pair):
         cases = itertools.product(uses, [1, 9])
         assert_same(pair, [f"SELECT {use.format(f'f{number}({key})')}" for use, key in cases])
     calls = [f"f{number}(k * k * k)" for number in range(len(FUNCTIONS))]
-    run_each(pair, [f"r := {call}; RETURN concat(r);" for call in calls], "into_record")
+    run_each(pair, [f"k := 9; r := {call}; RETURN concat(r);" for call in calls], "into_record")
     of_table = [call for call, definition in zip(calls, FUNCTIONS, strict=True) if "RETURNS t " in definition]
     run_each(pair, [f"v := {call}; RETURN concat(v, v.id);" for call in of_table], "into_row")
+    execute_in_both(pair, "CREATE FUNCTION passed(k int) RETURNS t LANGUAGE plpgsql AS 'BEGIN RETURN f1(k); END'")
+    assert_same(pair, ["SELECT passed(1), passed(9)"])
+    execute_in_both(pair, "CREATE FUNCTION f1(k text) RETURNS int LANGUAGE sql AS 'SELECT 1'")
+    assert_same(pair, ["SELECT passed(1), passed(9)"])
 
 
 def test_a_field_of_a_call_has_its_name_in_a_body(pair):

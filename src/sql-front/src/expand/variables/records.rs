@@ -211,15 +211,17 @@ impl Binder<'_> {
     /// In FROM, such a row would be one of NULLs. An inlined function always has a row.
     fn may_return_null_row(&self, call: &Function) -> bool {
         let schema = self.environment.schema;
-        let has_one_row = |it: &Arc<Routine>| match it.returns {
-            Returns::RowOf { .. } => !it.returns.is_set(),
-            Returns::Record { is_set } => !is_set && it.outputs().count() > 1 && !it.has_row_outputs(),
-            _ => false,
+        let needs_from = |it: &Arc<Routine>| {
+            matches!(it.returns, Returns::Record { .. }) && (it.outputs().count() < 2 || it.has_row_outputs())
         };
-        let is_interpreted = |it: &Arc<Routine>| matches!(inlinable_query(it, schema), Ok(None));
+        let may_be_null = |it: &Arc<Routine>| {
+            matches!(it.returns, Returns::RowOf { .. } | Returns::Record { .. })
+                && !it.returns.is_set()
+                && matches!(inlinable_query(it, schema), Ok(None))
+        };
         let called =
             functions_named(&call.name, schema).filter(|_| schema.uses_binder() && built_in_name(call).is_empty());
-        called.is_some_and(|it| it.functions.iter().all(has_one_row) && it.functions.iter().any(is_interpreted))
+        called.is_some_and(|it| it.functions.iter().any(may_be_null) && !it.functions.iter().any(needs_from))
     }
 
     /// Whether this is a call such as `jsonb_populate_record(NEW, changes)`.

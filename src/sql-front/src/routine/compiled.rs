@@ -67,7 +67,7 @@ impl StoredType {
     }
 }
 
-/// What a statement's description tells about a column, and its result does not.
+/// The type details of a column that a statement's description has and its result lacks.
 #[derive(Debug)]
 pub(crate) struct DescribedField {
     /// None if it has no length, scale or precision.

@@ -63,7 +63,7 @@ fn moved(key: &SortKey, offset: &Lowered, is_following: bool) -> DfResult<Expr> 
     call(&format!("{operator}({ty:#},{:#})", offset.ty.without_modifier()), [key, offset], ty)
 }
 
-/// What each call needs to know about its window.
+/// A window's frame, in the form that its calls share.
 pub(super) struct PartitionFrame {
     bounds: FrameBounds,
     record: Lowered,

@@ -199,7 +199,7 @@ impl Planner<'_> {
                 own.as_ref().map_or_else(|| self.native_window_call(part), |it| self.partition_call(part, it))?;
             (call.params.partition_by, call.params.order_by) = (partition_by.clone(), order_by.clone());
             call.params.window_frame = native.clone().unwrap_or_else(|| WindowFrame::new(None));
-            // A fragment can hold neither. The engine sees that in the name, and then makes none of this node.
+            // Fragments support neither IGNORE NULLS nor our own frames. The suffix keeps the node on the router.
             let suffix = match call.params.null_treatment {
                 Some(_) => " IGNORE NULLS",
                 None if own.is_some() => ROUTER_WINDOW_SUFFIX,

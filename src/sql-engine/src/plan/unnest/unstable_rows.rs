@@ -25,10 +25,10 @@ const SUMS: [&str; 3] = ["sum", "avg", "mean"];
 /// Window functions that give all peers the same result.
 const RANKS: [&str; 4] = ["rank", "dense_rank", "percent_rank", "cume_dist"];
 
-/// What may differ between two readings of a plan.
+/// The parts of a plan's result that may differ between two executions.
 #[derive(Default)]
 struct Instability {
-    /// Which rows it has.
+    /// Whether the set of rows may differ.
     rows: bool,
     columns: HashSet<Column>,
 }

@@ -65,6 +65,8 @@ pub const FORMAT_WITH_BINDER: Format = Format(22);
 pub const FORMAT_WITH_WIDE_NUMBERS: Format = Format(23);
 /// Cluster format version 24. `docs/architecture/catalog.md` lists what it adds.
 pub const FORMAT_24: Format = Format(24);
+/// Cluster format version 25. `docs/architecture/catalog.md` lists what it adds.
+pub const FORMAT_25: Format = Format(25);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -326,6 +328,7 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.needs_format_25() => FORMAT_25,
             Op::SchemaPrepare { change, .. } if change.needs_format_24() => FORMAT_24,
             Op::SchemaPrepare { change, .. } if change.needs_format_23() => FORMAT_WITH_WIDE_NUMBERS,
             Op::SchemaPrepare { change, .. } if change.needs_format_22() => FORMAT_WITH_BINDER,

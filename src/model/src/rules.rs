@@ -31,6 +31,8 @@ impl SqlRules {
     pub const FORMAT_22: Self = Self { format: Format(22), is_postgres: true };
     /// The same, and NUMERIC is `ColumnType::Numeric` unless a decimal holds its digits.
     pub const FORMAT_23: Self = Self { format: Format(23), is_postgres: true };
+    /// The same, for a view whose names the binder has qualified. Earlier ones hold the result of the engine's passes.
+    pub const FORMAT_25: Self = Self { format: Format(25), is_postgres: true };
 
     pub fn has_jsonb(self) -> bool {
         self.format >= Self::FORMAT_11.format
@@ -46,6 +48,10 @@ impl SqlRules {
 
     pub fn has_wide_numbers(self) -> bool {
         self.format >= Self::FORMAT_23.format
+    }
+
+    pub fn has_qualified_query(self) -> bool {
+        self.format >= Self::FORMAT_25.format
     }
 }
 
@@ -79,6 +85,11 @@ impl SchemaChange {
     /// Whether an expression in this change records the order of dates.
     pub fn needs_format_24(&self) -> bool {
         self.has_rules(|_| false, |it| it.sql_step().is_some_and(|sql| sql.date_order.is_some()))
+    }
+
+    /// Whether this change has a view that the binder has qualified.
+    pub fn needs_format_25(&self) -> bool {
+        self.has_rules(SqlRules::has_qualified_query, |_| false)
     }
 
     fn has_rules(&self, is_wanted: fn(SqlRules) -> bool, records: fn(&CompiledExpression) -> bool) -> bool {

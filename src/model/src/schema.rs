@@ -633,6 +633,11 @@ fn drop_column(table: &mut Table, at: usize) {
 }
 
 impl View {
+    /// Whether its text has the form that `sql_syntax::qualified` describes.
+    pub fn is_qualified(&self) -> bool {
+        self.rules.is_some_and(SqlRules::has_qualified_query)
+    }
+
     /// Checks the view's definition by itself, without the catalog. Errors: `InvalidStatement`.
     pub fn validate(&self) -> Result<()> {
         let invalid = |message: String| Err(Error::new(Code::InvalidStatement, message));

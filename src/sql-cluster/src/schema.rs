@@ -221,6 +221,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn supports_format_24(&self) -> bool {
         false
     }
+    /// Whether all instances know `real_sum`, and the views that the binder has qualified.
+    fn supports_format_25(&self) -> bool {
+        false
+    }
     /// When the caller's queries shuffle rows between replicasets. Never, until all instances can.
     fn shuffle_choice(&self) -> ShuffleChoice {
         ShuffleChoice::Never

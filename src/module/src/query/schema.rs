@@ -241,6 +241,10 @@ impl Schema for CatalogSchema {
         self.state.format >= catalog::op::FORMAT_24
     }
 
+    fn supports_format_25(&self) -> bool {
+        self.state.format >= catalog::op::FORMAT_25
+    }
+
     fn supports_table_locks(&self) -> bool {
         self.state.format >= catalog::op::FORMAT_WITH_DRAFTS
     }

@@ -78,6 +78,10 @@ impl Schema for MemorySchema {
         self.state.format >= ::catalog::op::FORMAT_24
     }
 
+    fn supports_format_25(&self) -> bool {
+        self.state.format >= ::catalog::op::FORMAT_25
+    }
+
     fn supports_format_17(&self) -> bool {
         self.state.format >= ::catalog::op::FORMAT_17
     }

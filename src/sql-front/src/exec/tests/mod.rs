@@ -73,6 +73,10 @@ impl QueryEngine for MockEngine {
         Ok(Vec::new())
     }
 
+    fn qualify(&self, _: &dyn Schema, _: &mut Query) -> Result<sql_syntax::qualified::QualifiedQuery> {
+        Err(unsupported("the engine is a mock"))
+    }
+
     fn fields(&self, _: &Arc<dyn Schema>, _: &Query) -> Result<Vec<postgres::types::Field>> {
         Err(unsupported("the engine is a mock"))
     }

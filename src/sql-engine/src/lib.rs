@@ -50,7 +50,7 @@ use std::sync::LazyLock;
 
 /// What a `Planner` needs to know about the plans that the engine takes.
 pub mod planning {
-    pub use crate::distribution::ROUTER_WINDOW_SUFFIX;
+    pub use crate::plan::partitions::{FrameAggregate, ROUTER_WINDOW_SUFFIX};
     pub use crate::plan::semantics::evaluation_order::guard_with_case;
     pub use crate::plan::semantics::materialize::{NAME_PREFIX as MATERIALIZED_PREFIX, is_self_contained};
     pub use crate::plan::server_calls::sited::{call_with_effect, depends_on_row_order};

@@ -30,6 +30,7 @@ use crate::plan::workarounds::join_keys;
 use crate::plan::workarounds::join_order::GuardedJoinReorder;
 use crate::plan::workarounds::ordered_aggregates;
 use crate::plan::workarounds::outer_columns;
+use crate::plan::workarounds::reversed_frames;
 use crate::plan::workarounds::simplify::GuardedSimplify;
 use crate::plan::workarounds::sort_keys::KeepSortKeys;
 use crate::plan::workarounds::volatile_joins::GuardedJoinElimination;
@@ -445,6 +446,7 @@ impl Session {
         let optimised =
             optimised.and_then(ordered_aggregates::without_input_order).and_then(date_comparisons::compare_as_dates);
         let optimised = optimised.and_then(join_keys::keys_to_columns).and_then(window_keys::keys_to_columns);
+        let optimised = optimised.and_then(reversed_frames::clamp_frames);
         let plan = optimised.and_then(evaluation_order::evaluate_fallible_last).map_err(from_datafusion_error)?;
         let plan = guard_constants(plan, BATCH_ROWS).map_err(from_datafusion_error)?;
         let plan = share_work_tables(plan).map_err(from_datafusion_error)?;

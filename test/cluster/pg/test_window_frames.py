@@ -74,3 +74,16 @@ def test_a_horizontal_line_fits_perfectly(pair):
     assert_same(
         pair, [*statements, f"SELECT regr_r2(y, x) OVER (ORDER BY x, y ROWS 1 PRECEDING) FROM {rows} ORDER BY x, y"]
     )
+
+
+def test_a_sum_of_floats_is_rounded_after_each_addition(pair):
+    rows = "(VALUES (1, 16777216::real), (2, 1), (3, 1), (4, 3), (5, NULL), (6, 0.25)) v (id, x)"
+    calls = ["sum(x)", "sum(x ORDER BY x)", "sum(DISTINCT x)", "sum(x) FILTER (WHERE id < 4)", "avg(x)"]
+    calls += [
+        "sum(x::float8 ^ 3 ORDER BY x)",
+        "sum(x::float8 ^ 3 ORDER BY x DESC)",
+        "sum((x * 2e31)::real + 1e38::real)",
+    ]
+    statements = [f"SELECT {call} FROM {rows}" for call in calls]
+    statements += [f"SELECT sum(x) FROM {rows} GROUP BY id / 4 ORDER BY 1"]
+    assert_same(pair, statements + [f"SELECT sum(x) OVER (ORDER BY id) FROM {rows} ORDER BY id"])

@@ -3,7 +3,6 @@
 import itertools
 
 import pytest
-import tarantool
 
 from pg.comparison import assert_same, execute_in_both
 
@@ -98,12 +97,30 @@ def test_an_array_of_char_keeps_its_padding(pair):
     assert_same(pair, [over(f"{call} OVER w", "ORDER BY id") for call in calls])
 
 
-def test_iproto_refuses_a_frame_that_is_reversed_in_some_months(pg_cluster, pair):
-    execute_in_both(pair, TABLE)
-    query = "SELECT count(*) OVER (ORDER BY day RANGE BETWEEN {}) FROM compared.t ORDER BY id"
-    for frame in ["'1 month' PRECEDING AND '28 days' PRECEDING", "'1 year' PRECEDING AND '360 days' PRECEDING"]:
-        expected = pair[1].execute(query.format(frame).replace("compared.", "")).fetchall()
-        assert [tuple(row) for row in pg_cluster[0].sql(query.format(frame))] == expected
-    for frame in ["'1 month' PRECEDING AND '30 days' PRECEDING", "CURRENT ROW AND '1 month -30 days' FOLLOWING"]:
-        with pytest.raises(tarantool.error.DatabaseError, match="may end before it starts"):
-            pg_cluster[0].sql(query.format(frame))
+@pytest.mark.parametrize(
+    "frame",
+    [
+        "'1 month' PRECEDING AND '28 days' PRECEDING",
+        "'1 year' PRECEDING AND '360 days' PRECEDING",
+        "'1 month' PRECEDING AND '30 days' PRECEDING",
+        "'1 month' PRECEDING AND '32 days' PRECEDING",
+        "'30 days' FOLLOWING AND '1 month' FOLLOWING",
+        "CURRENT ROW AND '1 month -30 days' FOLLOWING",
+    ],
+)
+def test_iproto_computes_a_frame_that_is_reversed_in_some_months(pg_cluster, pair, frame):
+    days = "SELECT i AS id, i % 2 AS g, date '2023-01-01' + nullif(i, 9) AS day FROM generate_series(1, 150) i"
+    execute_in_both(pair, f"CREATE TABLE t AS {days}")
+    calls = [
+        "count(*)",
+        "sum(id)",
+        "max(id) FILTER (WHERE id % 3 = 0)",
+        "first_value(id)",
+        "nth_value(id, 2)",
+        "rank()",
+    ]
+    calls = ", ".join([*(f"{call} OVER w" for call in calls), "cardinality(array_agg(id) OVER w)"])
+    for keys in "ORDER BY day", "ORDER BY day DESC", "PARTITION BY g ORDER BY day::timestamp NULLS FIRST":
+        query = f"SELECT {calls} FROM compared.t WINDOW w AS ({keys} RANGE BETWEEN {frame}) ORDER BY id"
+        expected = pair[1].execute(query.replace("compared.", "")).fetchall()
+        assert [tuple(row) for row in pg_cluster[0].sql(query)] == expected, keys

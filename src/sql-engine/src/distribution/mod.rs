@@ -36,6 +36,7 @@ mod shuffle;
 pub use build_side::ChooseBuildSides;
 pub use join_order::ReorderJoins;
 
+use crate::plan::partitions::ROUTER_WINDOW_SUFFIX;
 use crate::plan::physical::partitions::to_one_partition;
 use crate::plan::physical::sorts::window_functions;
 use crate::plan::workarounds::projection_pushdown;
@@ -439,9 +440,6 @@ fn keys_if_pushable(plan: &dyn ExecutionPlan, keys: &[ShardingKeyColumns]) -> Op
     }
     plan.is::<UnnestExec>().then(Vec::new)
 }
-
-/// Ends the name of a call of a window function that other instances do not have.
-pub const ROUTER_WINDOW_SUFFIX: &str = " ON ROUTER";
 
 /// DataFusion's encoding of plans loses the FILTER and the IGNORE NULLS of a window function. Only its name shows them.
 fn is_serializable(function: &dyn WindowExpr) -> bool {

@@ -6,6 +6,7 @@
 mod distinct_on;
 pub mod interruptible;
 pub mod large_constants;
+pub mod partitions;
 pub mod physical;
 pub mod replace;
 pub mod scalar_subqueries;

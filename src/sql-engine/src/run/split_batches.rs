@@ -84,7 +84,8 @@ fn lists_beside_arrays(unnest: &UnnestExec) -> Option<Arc<[usize]>> {
 /// Whether a node copies the strings of many rows of a batch before its memory is accounted for.
 fn copies_values(node: &dyn ExecutionPlan) -> bool {
     let Some(aggregate) = node.downcast_ref::<AggregateExec>() else { return node.is::<SortExec>() };
-    let keeps_one = |name: &str| ["min", "max", "count", "sum", "avg", "bool_and", "bool_or"].contains(&name);
+    let keeps_one =
+        |name: &str| ["min", "max", "count", "sum", "real_sum", "avg", "bool_and", "bool_or"].contains(&name);
     let mut functions = aggregate.aggr_expr().iter();
     !aggregate.group_expr().is_empty()
         || functions.any(|function| function.is_distinct() || !keeps_one(function.fun().name()))

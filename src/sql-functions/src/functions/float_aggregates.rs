@@ -32,14 +32,24 @@ pub fn functions() -> Vec<Arc<AggregateUDF>> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FloatAggregate {
     Sum,
+    /// Rounds to REAL after each addition, as PostgreSQL does.
+    RealSum,
     Average,
-    Variance { of_sample: bool },
-    Deviation { of_sample: bool },
+    Variance {
+        of_sample: bool,
+    },
+    Deviation {
+        of_sample: bool,
+    },
 }
 
 impl FloatAggregate {
     fn has_squares(self) -> bool {
-        !matches!(self, FloatAggregate::Sum | FloatAggregate::Average)
+        !matches!(self, FloatAggregate::Sum | FloatAggregate::RealSum | FloatAggregate::Average)
+    }
+
+    fn add(self, left: f64, right: f64) -> f64 {
+        if self == Self::RealSum { f64::from(left as f32 + right as f32) } else { left + right }
     }
 
     /// Errors: `ValueOutOfRange` if finite values overflowed to infinity.
@@ -51,7 +61,7 @@ impl FloatAggregate {
         };
         let value = match self {
             _ if of.count == 0 => None,
-            FloatAggregate::Sum => Some(of.sum),
+            FloatAggregate::Sum | FloatAggregate::RealSum => Some(of.sum),
             FloatAggregate::Average => Some(of.sum / count),
             FloatAggregate::Variance { of_sample } => variance(of_sample),
             FloatAggregate::Deviation { of_sample } => variance(of_sample).map(f64::sqrt),
@@ -72,29 +82,29 @@ struct FloatStats {
 }
 
 impl FloatStats {
-    fn add(&mut self, value: f64, has_squares: bool) {
+    fn add(&mut self, value: f64, kind: FloatAggregate) {
         self.count += 1;
-        self.sum += value;
+        self.sum = kind.add(self.sum, value);
         if !value.is_finite() {
             self.squares = f64::NAN;
-        } else if has_squares && self.count > 1 {
+        } else if kind.has_squares() && self.count > 1 {
             let count = self.count as f64;
             let distance = value * count - self.sum;
             self.squares += distance * distance / (count * (count - 1.0));
         }
     }
 
-    fn merge(self, other: Self, has_squares: bool) -> Self {
+    fn merge(self, other: Self, kind: FloatAggregate) -> Self {
         if self.count == 0 || other.count == 0 {
             return if self.count == 0 { other } else { self };
         }
         let mut squares = self.squares + other.squares;
-        if has_squares {
+        if kind.has_squares() {
             let (a, b) = (self.count as f64, other.count as f64);
             let distance = self.sum / a - other.sum / b;
             squares += a * b * distance * distance / (a + b);
         }
-        Self { count: self.count + other.count, sum: self.sum + other.sum, squares }
+        Self { count: self.count + other.count, sum: kind.add(self.sum, other.sum), squares }
     }
 }
 
@@ -148,8 +158,7 @@ struct FloatAccumulator {
 
 impl Accumulator for FloatAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        let has_squares = self.kind.has_squares();
-        doubles(&values[0])?.iter().flatten().for_each(|value| self.all.add(value, has_squares));
+        doubles(&values[0])?.iter().flatten().for_each(|value| self.all.add(value, self.kind));
         Ok(())
     }
 
@@ -166,8 +175,7 @@ impl Accumulator for FloatAccumulator {
     }
 
     fn merge_batch(&mut self, columns: &[ArrayRef]) -> DfResult<()> {
-        let has_squares = self.kind.has_squares();
-        self.all = states(columns).fold(self.all, |all, state| all.merge(state, has_squares));
+        self.all = states(columns).fold(self.all, |all, state| all.merge(state, self.kind));
         Ok(())
     }
 }
@@ -185,7 +193,7 @@ struct SlidingAccumulator {
 
 impl SlidingAccumulator {
     fn all(&self) -> FloatStats {
-        self.oldest.last().copied().unwrap_or_default().merge(self.of_newest, self.kind.has_squares())
+        self.oldest.last().copied().unwrap_or_default().merge(self.of_newest, self.kind)
     }
 }
 
@@ -193,7 +201,7 @@ impl Accumulator for SlidingAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         for value in doubles(&values[0])?.iter().flatten() {
             self.newest.push(value);
-            self.of_newest.add(value, self.kind.has_squares());
+            self.of_newest.add(value, self.kind);
         }
         Ok(())
     }
@@ -204,8 +212,8 @@ impl Accumulator for SlidingAccumulator {
                 let mut suffix = FloatStats::default();
                 for value in self.newest.drain(..).rev() {
                     let mut one = FloatStats::default();
-                    one.add(value, self.kind.has_squares());
-                    suffix = one.merge(suffix, self.kind.has_squares());
+                    one.add(value, self.kind);
+                    suffix = one.merge(suffix, self.kind);
                     self.oldest.push(suffix);
                 }
                 self.of_newest = FloatStats::default();
@@ -232,8 +240,7 @@ impl Accumulator for SlidingAccumulator {
     }
 
     fn merge_batch(&mut self, columns: &[ArrayRef]) -> DfResult<()> {
-        let has_squares = self.kind.has_squares();
-        self.of_newest = states(columns).fold(self.of_newest, |all, state| all.merge(state, has_squares));
+        self.of_newest = states(columns).fold(self.of_newest, |all, state| all.merge(state, self.kind));
         Ok(())
     }
 }
@@ -254,11 +261,11 @@ impl GroupsAccumulator for GroupedAccumulator {
         total: usize,
     ) -> DfResult<()> {
         self.groups.resize(total, FloatStats::default());
-        let (values, has_squares) = (doubles(&values[0])?, self.kind.has_squares());
+        let values = doubles(&values[0])?;
         for (row, (group, value)) in groups.iter().zip(&values).enumerate() {
             let is_counted = filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row));
             if let Some(value) = value.filter(|_| is_counted) {
-                self.groups[*group].add(value, has_squares);
+                self.groups[*group].add(value, self.kind);
             }
         }
         Ok(())
@@ -284,7 +291,7 @@ impl GroupsAccumulator for GroupedAccumulator {
     fn merge_batch(&mut self, columns: &[ArrayRef], groups: &[usize], total: usize) -> DfResult<()> {
         self.groups.resize(total, FloatStats::default());
         for (group, state) in groups.iter().zip(states(columns)) {
-            self.groups[*group] = self.groups[*group].merge(state, self.kind.has_squares());
+            self.groups[*group] = self.groups[*group].merge(state, self.kind);
         }
         Ok(())
     }

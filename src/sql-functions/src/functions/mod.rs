@@ -26,7 +26,7 @@ pub mod deferred_error;
 mod determination;
 mod digests;
 pub mod exact_numeric;
-mod float_aggregates;
+pub mod float_aggregates;
 pub mod float_extremes;
 pub mod floats;
 mod growing_strings;

@@ -10,6 +10,7 @@ mod numeric_sum;
 mod object_names;
 mod partitions;
 mod printing;
+mod real_sum;
 mod trees;
 
 pub use frame_bounds::{Bound, FrameBounds, KeyOrder};
@@ -19,6 +20,7 @@ pub use numeric_sum::NAME as NUMERIC_SUM;
 pub use object_names::NameConversion;
 pub use partitions::{Computation, PartitionCall, PartitionFunction, count_error};
 pub use printing::print_call;
+pub use real_sum::NAME as REAL_SUM;
 pub use trees::{FOLDING_WORK_MAX, call_definition, definition, read_definition};
 
 use datafusion::arrow::array::ArrayRef;
@@ -61,7 +63,11 @@ static FUNCTIONS: LazyLock<[Arc<ScalarUDF>; 6]> = LazyLock::new(|| {
 pub fn functions() -> (Vec<Arc<ScalarUDF>>, Vec<Arc<AggregateUDF>>) {
     (
         FUNCTIONS.to_vec(),
-        mean::function().into_iter().chain([numeric_sum::function()]).chain(frames::functions()).collect(),
+        mean::function()
+            .into_iter()
+            .chain([numeric_sum::function(), real_sum::function()])
+            .chain(frames::functions())
+            .collect(),
     )
 }
 

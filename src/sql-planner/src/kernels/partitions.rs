@@ -7,18 +7,17 @@ use super::frame_bounds::FrameBounds;
 use crate::{expected, forms};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array, UInt64Array};
 use datafusion::arrow::compute::take;
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int64Type, Schema};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int64Type};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::function::{AccumulatorArgs, PartitionEvaluatorArgs, WindowUDFFieldArgs};
+use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};
 use datafusion::logical_expr::{AggregateUDF, PartitionEvaluator, Signature, Volatility, WindowUDFImpl};
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::scalar::ScalarValue;
 use model::Value;
 use scalar::Type;
 use scalar::call::from_value;
 use scalar::errors::data_error;
+use sql_engine::planning::FrameAggregate;
 use sql_functions::errors::to_datafusion_error;
-use sql_functions::limits::check_budget;
 use sql_functions::limits::function_memory::within_budget;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
@@ -120,7 +119,9 @@ impl PartitionEvaluator for Evaluator {
         };
         let sources: Vec<Option<usize>> = match &self.call.computation {
             Computation::Aggregate { function, is_distinct } => {
-                return self.aggregate(function, *is_distinct, arguments, &frames()?);
+                let (exprs, fields) = (&self.exprs, &self.fields);
+                let aggregate = FrameAggregate { function, is_distinct: *is_distinct, exprs, fields };
+                return aggregate.evaluate(arguments, None, &frames()?);
             }
             Computation::Ntile => return buckets(counts()?),
             Computation::Lag => shifted(-1)?,
@@ -145,44 +146,6 @@ impl Evaluator {
         let records = forms::read(records, &self.call.record)?;
         let rows = records.iter().map(from_value::<&[Value]>).collect::<model::Result<Vec<_>>>()?;
         self.call.bounds.frames(&rows)
-    }
-
-    fn aggregate(
-        &self,
-        function: &AggregateUDF,
-        is_distinct: bool,
-        arguments: &[ArrayRef],
-        frames: &[Range<usize>],
-    ) -> DfResult<ArrayRef> {
-        let call = AccumulatorArgs {
-            return_field: function.return_field(&self.fields)?,
-            schema: &Schema::new(self.fields.clone()),
-            ignore_nulls: false,
-            order_bys: &[],
-            is_reversed: false,
-            name: function.name(),
-            is_distinct,
-            exprs: &self.exprs,
-            expr_fields: &self.fields,
-        };
-        let part = |from: usize, to: usize| arguments.iter().map(|it| it.slice(from, to - from)).collect::<Vec<_>>();
-        let (mut accumulator, mut held) = (function.create_sliding_accumulator(call.clone())?, 0..0);
-        let mut results = Vec::with_capacity(frames.len());
-        for frame in frames {
-            check_budget()?;
-            if frame.start >= held.end {
-                (accumulator, held) = (function.create_sliding_accumulator(call.clone())?, frame.start..frame.start);
-            }
-            if frame.end > held.end {
-                accumulator.update_batch(&part(held.end, frame.end))?;
-            }
-            if frame.start > held.start {
-                accumulator.retract_batch(&part(held.start, frame.start))?;
-            }
-            held = frame.clone();
-            results.push(accumulator.evaluate()?);
-        }
-        ScalarValue::iter_to_array(results)
     }
 }
 

@@ -5,7 +5,7 @@
 
 use crate::exprs::{Lowered, Purpose, call};
 use crate::forms::{Digits, NARROW_DIGITS_MAX, PACKED, general_form};
-use crate::kernels::{NUMERIC_MEAN, NUMERIC_SUM};
+use crate::kernels::{NUMERIC_MEAN, NUMERIC_SUM, REAL_SUM};
 use crate::{Planner, unsupported};
 use binder::relation::{AggregateCall, Computed, SortKey};
 use datafusion::arrow::datatypes::DataType;
@@ -123,12 +123,17 @@ impl Planner<'_> {
                 }
                 sum => sum.filter(|_| name == "sum"),
             },
+            // The order of floats changes their rounding.
+            "sum" | "avg" if value.form.is_floating() && !written.order.is_empty() => None,
+            "sum" if ty.base() == Base::FLOAT4 && written.is_distinct => None,
             _ if value.form.is_floating() => {
                 let number = |it| Ok(cast(self.key(it, Purpose::Equality)?, DataType::Float64));
-                Some(plain(
-                    if name == "variance" { "var_samp" } else { name },
-                    values.iter().map(number).collect::<DfResult<_>>()?,
-                ))
+                let name = match name {
+                    "variance" => "var_samp",
+                    "sum" if ty.base() == Base::FLOAT4 && self.catalog.schema.supports_format_25() => REAL_SUM,
+                    other => other,
+                };
+                Some(plain(name, values.iter().map(number).collect::<DfResult<_>>()?))
             }
             _ => None,
         };

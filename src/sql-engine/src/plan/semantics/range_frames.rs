@@ -9,12 +9,9 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::WindowFunctionParams;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{
-    Expr, ExprSchemable, LogicalPlan, WindowFrame, WindowFrameBound, WindowFrameUnits, cast,
-};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, WindowFrameBound, WindowFrameUnits, cast};
 use datafusion::scalar::ScalarValue;
 use generics::{Plan, Tree};
-use model::interval::Interval;
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, Decimal, Error};
 use sql_functions::errors::to_datafusion_error;
@@ -32,9 +29,6 @@ pub fn widen_sort_key_types(node: LogicalPlan) -> DfResult<Transformed<LogicalPl
             let Some(key) = call.params.order_by.first().map(|sort| &sort.expr) else {
                 return Ok(TreeNodeRecursion::Continue);
             };
-            if key.get_type(window.input.schema())?.is_temporal() {
-                check_width(&call.params.window_frame)?;
-            }
             for offset in offsets(&call.params) {
                 let ty = match keys.iter().rfind(|(known, _)| known == key) {
                     Some((_, ty)) => ty.clone(),
@@ -79,28 +73,6 @@ fn offsets(call: &WindowFunctionParams) -> impl Iterator<Item = &str> {
         }
         _ => None,
     })
-}
-
-/// Refuses a frame that ends before it starts in some months only. DataFusion would count its rows as negative.
-fn check_width(frame: &WindowFrame) -> DfResult<()> {
-    let distance = |bound: &WindowFrameBound| {
-        let (sign, offset) = match bound {
-            WindowFrameBound::Preceding(ScalarValue::Utf8(offset)) => (-1, offset.as_deref()?),
-            WindowFrameBound::Following(ScalarValue::Utf8(offset)) => (1, offset.as_deref()?),
-            other => return (*other == WindowFrameBound::CurrentRow).then_some((0, 0)),
-        };
-        let offset = offset.parse::<Interval>().ok()?;
-        Some((sign * i128::from(offset.months), sign * Interval { months: 0, ..offset }.length_us()))
-    };
-    let Some((start, end)) = distance(&frame.start_bound).zip(distance(&frame.end_bound)) else { return Ok(()) };
-    let (months, day_us) = (end.0 - start.0, Interval { months: 0, days: 1, micros: 0 }.length_us());
-    // A month has 487/16 days on average, and any number of months differs from that by less than three days.
-    let days_min = if months > 0 { months * 487 / 16 - 2 } else { (months * 487 / 16 - 2).max(months * 31) };
-    if months == 0 || days_min * day_us + end.1 - start.1 >= 0 {
-        return Ok(());
-    }
-    let error = Error::new(Code::Unsupported, "a frame that may end before it starts is not supported");
-    Err(to_datafusion_error(error.with_hint("give both offsets in days, or both in months")))
 }
 
 /// Returns the type in which a key and an offset are added; None if the key's own type is enough.

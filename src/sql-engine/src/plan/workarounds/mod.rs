@@ -11,6 +11,7 @@ pub mod join_order;
 pub mod ordered_aggregates;
 pub mod outer_columns;
 pub mod projection_pushdown;
+pub mod reversed_frames;
 pub mod simplify;
 pub mod sort_keys;
 pub mod volatile_joins;

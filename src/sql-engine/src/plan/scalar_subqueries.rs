@@ -46,9 +46,11 @@ fn find_at_any_depth(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
     Ok(found)
 }
 
-/// Whether the values of a subquery have caused an error, and not the state of the cluster or a limit.
+/// Whether the values of a subquery have caused an error, and not the state of the cluster or a limit. A value may
+/// also be the name of a parameter or of a relation that does not exist.
 pub fn can_be_deferred(error: &Error) -> bool {
-    error.sqlstate() == sqlstate::CARDINALITY_VIOLATION || error.is_data_exception()
+    let states = [sqlstate::CARDINALITY_VIOLATION, sqlstate::UNDEFINED_OBJECT, sqlstate::UNDEFINED_TABLE];
+    states.contains(&error.sqlstate()) || error.is_data_exception()
 }
 
 /// Replaces subqueries with their values or their errors.

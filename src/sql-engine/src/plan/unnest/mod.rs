@@ -21,6 +21,7 @@ mod arrays;
 mod distinct_on;
 mod domains;
 mod groups;
+mod outer_joins;
 mod outer_refs;
 mod outer_types;
 mod predicate;
@@ -38,6 +39,7 @@ use datafusion::common::{Column, DFSchema, ExprSchema, JoinType};
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::functions::core::expr_fn::coalesce;
 use datafusion::logical_expr::ScalarUDF;
+use datafusion::logical_expr::expr::{InSubquery, SetComparison};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
@@ -108,6 +110,18 @@ fn column_exprs(columns: &[Column]) -> Vec<Expr> {
 
 fn outer_names_of(subquery: &LogicalPlan) -> DfResult<Vec<Column>> {
     Ok(outer_columns_of(subquery)?.into_iter().map(|(_, column)| column).collect())
+}
+
+/// Returns the columns that a subquery and its left operand read; none for any other expression.
+fn columns_seen_by(expr: &Expr) -> DfResult<Vec<Column>> {
+    let mut seen = subquery_of(expr).map_or(Ok(Vec::new()), |subquery| outer_names_of(&subquery.subquery))?;
+    if let Expr::InSubquery(InSubquery { expr: operand, .. })
+    | Expr::SetComparison(SetComparison { expr: operand, .. }) = expr
+    {
+        seen.extend(operand.column_refs().into_iter().cloned());
+        seen.extend(columns_read_by_subqueries(operand)?);
+    }
+    Ok(seen)
 }
 
 /// Returns a column of one side of a join with its type and nullability.
@@ -270,7 +284,7 @@ impl Unnester {
         Ok(Transformed::yes(plan))
     }
 
-    /// Rewrites ON. For an inner join it becomes a filter; in an outer join, a subquery may reference only one side.
+    /// Rewrites ON. For an inner join it becomes a filter; in an outer join, a subquery is joined to the side that it reads.
     fn join(&mut self, join: Join) -> DfResult<LogicalPlan> {
         let columns = join.schema.columns();
         let Some(condition) = join.filter.clone() else { return Err(unsupported(&LogicalPlan::Join(join))) };
@@ -279,27 +293,18 @@ impl Unnester {
             let filter = Filter::try_new(condition, Arc::new(LogicalPlan::Join(plain)))?;
             return self.filter(filter);
         }
+        let reads_only = |part: &Expr, side: &LogicalPlan| {
+            columns_seen_by(part).map(|seen| seen.iter().all(|column| side.schema().has_column(column)))
+        };
+        if condition.exists(&mut |part| Ok(!reads_only(part, &join.left)? && !reads_only(part, &join.right)?))? {
+            return self.join_laterally(&join, condition);
+        }
         let (mut left, mut right) = (join.left.as_ref().clone(), join.right.as_ref().clone());
         let condition = condition.transform_up(&mut |part| {
             let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
-            let read = outer_names_of(&subquery.subquery)?;
-            let mut seen = read.clone();
-            if let Expr::InSubquery(membership) = &part {
-                seen.extend(membership.expr.column_refs().into_iter().cloned());
-            }
-            if let Expr::SetComparison(comparison) = &part {
-                seen.extend(comparison.expr.column_refs().into_iter().cloned());
-            }
-            if seen.iter().all(|column| left.schema().has_column(column)) {
-                self.stabilize(&mut left, read)?;
-                self.unnest_subquery(part, &left.clone(), &mut left).map(Transformed::yes)
-            } else if seen.iter().all(|column| right.schema().has_column(column)) {
-                self.stabilize(&mut right, read)?;
-                self.unnest_subquery(part, &right.clone(), &mut right).map(Transformed::yes)
-            } else {
-                let message = "a subquery in ON of an outer join cannot reference both sides of the join";
-                Err(to_datafusion_error(Error::new(Code::Unsupported, message)))
-            }
+            let side = if reads_only(&part, &left)? { &mut left } else { &mut right };
+            self.stabilize(side, outer_names_of(&subquery.subquery)?)?;
+            self.unnest_subquery(part, &side.clone(), side).map(Transformed::yes)
         })?;
         let joined = Join::try_new(
             Arc::new(left),

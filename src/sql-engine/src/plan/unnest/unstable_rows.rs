@@ -21,7 +21,7 @@ use std::collections::HashSet;
 const STABLE_AGGREGATES: [&str; 10] =
     ["count", "min", "max", "bool_and", "bool_or", "bit_and", "bit_or", "bit_xor", "grouping", "regr_count"];
 /// Parts of the names of those for which that holds unless they add floats.
-const SUMS: [&str; 3] = ["sum", "avg", "mean"];
+const SUMS: [&str; 4] = ["sum", "real_sum", "avg", "mean"];
 /// Window functions that give all peers the same result.
 const RANKS: [&str; 4] = ["rank", "dense_rank", "percent_rank", "cume_dist"];
 

@@ -3,10 +3,11 @@
 //! | as written            | as parsed                                                  |
 //! |-----------------------|------------------------------------------------------------|
 //! | `B'101'`, `bit '101'` | `'101'::"bit"`; in quotes, the type has no default length  |
+//! | `inet '::1'`          | `'::1'::inet`; the same for `jsonpath`                     |
 //! | `N'a '`               | `'a '::CHAR(2)`, whose trailing spaces an assignment drops |
 
 use crate::parts::quoted;
-use sqlparser::ast::{CastKind, CharacterLength, DataType, Expr, ObjectName, Value};
+use sqlparser::ast::{CastKind, CharacterLength, DataType, Expr, Ident, ObjectName, Value};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
@@ -22,6 +23,13 @@ pub(super) fn parse(parser: &mut Parser) -> Option<Expr> {
         (Token::SingleQuotedByteStringLiteral(digits), _) => (digits.clone(), any_bits(), 1),
         (Token::Word(word), Token::SingleQuotedString(text)) if word.keyword == Keyword::BIT => {
             (text.clone(), any_bits(), 2)
+        }
+        // The parser knows only types with keywords, and would take the string for an alias.
+        (Token::Word(word), Token::SingleQuotedString(text))
+            if word.quote_style.is_none()
+                && ["inet", "jsonpath"].iter().any(|it| word.value.eq_ignore_ascii_case(it)) =>
+        {
+            (text.clone(), DataType::Custom(ObjectName::from(vec![Ident::new(&word.value)]), Vec::new()), 2)
         }
         (Token::NationalStringLiteral(text), _) if text.ends_with(' ') => {
             let length = CharacterLength::IntegerLength { length: text.chars().count() as u64, unit: None };

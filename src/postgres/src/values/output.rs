@@ -129,8 +129,8 @@ pub fn write_value(
     }
     let mut writer = Writer { ty, format, style, out };
     match reader.peek()? {
-        _ if ty == Type::VOID => reader.skip()?,
         0xc0 => return Ok(!reader.take_nil()),
+        _ if ty == Type::VOID => reader.skip()?,
         0xa0..=0xbf | 0xd9..=0xdb => writer.string(reader.str_bytes()?)?,
         0xc4..=0xc6 => writer.bytes(reader.bin()?)?,
         _ if is_array_next(reader) => writer.array(reader)?,

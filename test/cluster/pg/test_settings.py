@@ -145,7 +145,7 @@ def test_cached_plans_keep_sessions_and_protocols_apart(pg_cluster, conn):
                 assert session.execute("SELECT version()").fetchone()[0].startswith("PostgreSQL")
             assert pg_cluster[0].sql("SELECT version()")[0][0].startswith("picodata")
     assert pg_cluster[0].sql("SELECT id FROM mine") == []
-    assert outcome(conn, "ALTER TABLE owned ALTER tenant SET DEFAULT current_setting('app.tenant')") == UNSUPPORTED
+    assert outcome(conn, "ALTER TABLE owned ADD CHECK (tenant = current_setting('app.tenant'))") == UNSUPPORTED
 
 
 @pytest.mark.parametrize("executor", ["auto", "datafusion"])

@@ -27,11 +27,12 @@ use sqlparser::ast::{ArrayElemTypeDef, CaseWhen, DataType, ExactNumberInfo, Expr
 const VERSION: &str = concat!("picodata ", env!("CARGO_PKG_VERSION"));
 
 /// The functions that only a PostgreSQL client can call.
-const CLIENT_FUNCTIONS: [&str; 16] = [
+const CLIENT_FUNCTIONS: [&str; 18] = [
     "current_catalog",
     "current_database",
     "current_schemas",
     "current_setting",
+    "current_user",
     "inet_client_addr",
     "inet_client_port",
     "inet_server_addr",
@@ -42,6 +43,7 @@ const CLIENT_FUNCTIONS: [&str; 16] = [
     LISTENING_CHANNELS,
     "pg_notification_queue_usage",
     "pg_postmaster_start_time",
+    "session_user",
     SET_CONFIG,
     "user",
 ];
@@ -110,7 +112,10 @@ impl QueryRewriter<'_> {
             }
             ("pg_notification_queue_usage", []) => cast(text(&queue_usage().to_string()), DataType::DoublePrecision),
             ("pg_postmaster_start_time", []) => instant(server_start_us()),
-            ("user", []) => text(self.schema.path_overrides().owner.as_deref().unwrap_or(&identity.user)),
+            ("session_user", []) => text(&identity.user),
+            ("current_user" | "user", []) => {
+                text(self.schema.path_overrides().owner.as_deref().unwrap_or(&identity.user))
+            }
             ("statement_timestamp", _) => match &self.client_time_placeholder {
                 Some(name) => return Ok(Some(Expr::value(sqlparser::ast::Value::Placeholder(name.clone())))),
                 None => instant(client.activity.statement_start_us()),

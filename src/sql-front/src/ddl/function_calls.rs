@@ -12,7 +12,8 @@ use crate::expand::inlining::reaches_routine;
 use crate::expand::{cast_calls, overloads};
 use crate::parse::ddl::check_text;
 use crate::parse::ddl::column::compile_default;
-use crate::program::user_calls::{parse_if_calling, qualify_user_calls, with_inlined_form};
+use crate::program::session_calls::reads_session;
+use crate::program::user_calls::{parse_if_calling, parse_if_postponed, qualify_user_calls, with_inlined_form};
 use crate::program::{AllowedSteps, ScopeColumn, columns_of};
 use crate::statement::DefaultDraft;
 use model::{
@@ -129,7 +130,7 @@ pub(super) fn compile_postponed(table: &Table, schema: &dyn Schema) -> Result<Ta
 /// Like `compile_postponed`, for the default of one column.
 pub(super) fn compile_postponed_default(column: &mut Column, schema: &dyn Schema) -> Result<()> {
     let Some(Generated::Computed(program)) = &column.generated else { return Ok(()) };
-    let Some(value) = parse_if_calling(program) else { return Ok(()) };
+    let Some(value) = parse_if_postponed(program) else { return Ok(()) };
     let compiled = compile_calling_default(&value, column.ty, AllowedSteps::Sql(Rules::of_definition(schema)), schema);
     match compiled.map_err(|error| error.with_subject(format_args!("column \"{}\"", column.name)))? {
         DefaultDraft::Generated(generated) => column.generated = Some(generated),
@@ -147,10 +148,15 @@ pub(super) fn compile_calling_default(
     form: AllowedSteps,
     schema: &dyn Schema,
 ) -> Result<DefaultDraft> {
+    let as_query =
+        |calls| queried_defaults::compile(calls, ty, schema).map(|it| DefaultDraft::Generated(Generated::Computed(it)));
+    if schema.uses_binder() && schema.supports_format_25() && reads_session(value) {
+        let without_calls = || ChosenCalls { written: value.clone(), chosen: value.clone(), routines: Vec::new() };
+        return as_query(ChosenCalls::of(value, None, schema)?.unwrap_or_else(without_calls));
+    }
     match inline(value, None, schema).and_then(|value| compile_default(&value, ty, form)) {
         Err(error) if error.code == Code::Unsupported && schema.supports_format_13() => {
-            let calls = ChosenCalls::of(value, None, schema)?.ok_or(error)?;
-            queried_defaults::compile(calls, ty, schema).map(|it| DefaultDraft::Generated(Generated::Computed(it)))
+            as_query(ChosenCalls::of(value, None, schema)?.ok_or(error)?)
         }
         compiled => compiled,
     }

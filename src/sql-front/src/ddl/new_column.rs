@@ -5,14 +5,14 @@
 
 use crate::ddl::constraints::alter_table_change;
 use crate::ddl::time_zones::check_no_named_zones;
-use crate::dml::DefaultInputs;
+use crate::dml::{DefaultInputs, coerce_to_column};
 use crate::program::parse_text;
 use model::precision::rounded_digits;
 use model::program::Step;
 use model::seeded::SeededExpression;
 use model::sequence_change::{IdentityChange, OptionValue, SequenceChange, SequenceOptions};
 use model::types::TypeSpelling;
-use model::{Alteration, Code, Column, CompiledExpression, Error, Generated, Result, SchemaChange, Table};
+use model::{Alteration, Code, Column, CompiledExpression, Error, Generated, Result, SchemaChange, Table, Value};
 use sql_cluster::Cluster;
 use zones::TimeZone;
 
@@ -35,10 +35,17 @@ pub(super) fn with_computed_default(
     FillInputs { now_us, cluster }: FillInputs<'_>,
     zone: TimeZone,
 ) -> Result<Vec<Alteration>> {
-    if is_stable(program) {
-        let after = Table { columns: vec![column.clone()], ..table.clone() };
-        let inputs = DefaultInputs { now_us, zone, random: &|| cluster.random(), numbers: Vec::new() };
-        let default = inputs.values(&after, 0, 1)?.pop().filter(|value| !value.is_null());
+    let after = Table { columns: vec![column.clone()], ..table.clone() };
+    let inputs = DefaultInputs { now_us, zone, random: &|| cluster.random(), numbers: Vec::new() };
+    let for_all_rows = match &column.default {
+        // It was computed by `exec::added_columns`.
+        Some(Value::Null) => Some(Value::Null),
+        Some(value) => Some(coerce_to_column(&after, 0, value.clone())?),
+        None if is_stable(program) => inputs.values(&after, 0, 1)?.pop(),
+        None => None,
+    };
+    if let Some(value) = for_all_rows {
+        let default = Some(value).filter(|value| !value.is_null());
         return Ok(vec![
             Alteration::AddColumn { column: Column { default, generated: None, ..column.clone() } },
             Alteration::SetDefault {

@@ -1,4 +1,4 @@
-//! Checks a default that calls functions which cannot be inlined, such as those in PL/pgSQL.
+//! Checks a default that calls functions which cannot be inlined, such as those in PL/pgSQL, or reads the session.
 //!
 //! It is stored as its text, with the privileges that it needs. Those also tell which overloads it calls.
 //! `dml::defaults` runs it as a query.
@@ -10,6 +10,7 @@ use crate::program::{is_assignable, type_class_of, variable_of_placeholder};
 use model::program::Step;
 use model::routine::Returns;
 use model::{Code, ColumnType, CompiledExpression, Error, PrivilegeTarget, RequiredRights, Result, Rights};
+use postgres::types::Type;
 use sql_cluster::Schema;
 use sql_syntax::call::ExprRewriteHazards;
 use sql_syntax::nextval::nextval_of;
@@ -32,7 +33,8 @@ pub(super) fn compile(calls: ChosenCalls, ty: ColumnType, schema: &dyn Schema) -
     schema.authorize(&needs.0)?;
     walk::read(&written, &mut needs)?;
     function::expand(&mut chosen.clone(), schema, &mut ExpansionBudget::default())?;
-    let found = probe::value_types(vec![chosen], &[], schema)?.pop().and_then(|found| found.column_type());
+    let found = probe::value_types(vec![chosen], &[], schema)?.pop();
+    let found = found.and_then(|found| if found == Type::NAME { Type::TEXT } else { found }.column_type());
     if found.is_some_and(|found| !is_assignable(type_class_of(found), ty) && !model::text::is_text(ty)) {
         return Err(Error::new(Code::WrongType, format!("DEFAULT {written} does not fit the type {ty}")));
     }
@@ -51,7 +53,7 @@ impl ReadingVisitor for Needs {
     fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
         if matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) || variable_of_placeholder(expr).is_some()
         {
-            return Err(Error::new(Code::Unsupported, "a default cannot read a column, a parameter or CURRENT_USER"));
+            return Err(Error::new(Code::Unsupported, "a default cannot read a column or a parameter"));
         }
         let usage = |name: String| RequiredRights { on: PrivilegeTarget::Sequence(name), rights: Rights::USAGE };
         self.0.extend(nextval_of(expr).map(usage));

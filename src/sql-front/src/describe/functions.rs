@@ -137,7 +137,7 @@ const SIGNATURES: &[(&str, &[Type], Type)] = &[
     ("grouping", &[ANY], INT4),
     ("ntile", &[INT4], INT4),
     ("percentile_cont percentile_disc cume_dist percent_rank", &[FLOAT8], NOT_INFERRED),
-    ("current_schema current_database", &[], Type::NAME),
+    ("current_schema current_database current_user session_user user", &[], Type::NAME),
     ("current_schemas", &[BOOL], Type::NAME_ARRAY),
     ("current_setting", &[TEXT, BOOL], TEXT),
     ("set_config", &[TEXT, TEXT, BOOL], TEXT),

@@ -4,8 +4,9 @@ use crate::dml::{DmlExecution, coerce_to_column, null_violation};
 use crate::expand::calls::keep_functions;
 use crate::parse::template::parse_query_template;
 use crate::program::rules_of;
+use crate::program::session_calls::substitute_user;
 use crate::program::times::reads_clock;
-use crate::program::user_calls::parse_if_calling;
+use crate::program::user_calls::parse_if_postponed;
 use model::program::{EvalContext, Step};
 use model::{
     Code, ColumnType, CompiledExpression, Error, Generated, PrivilegeTarget, Result, Sequence, Table, Value, sqlstate,
@@ -118,13 +119,21 @@ impl DmlExecution<'_> {
     }
 
     /// Computes a default with a query of `count` rows, as the statement's user.
-    async fn query_default(&self, default: &CompiledExpression, ty: ColumnType, count: usize) -> Result<Vec<Value>> {
+    pub(crate) async fn query_default(
+        &self,
+        default: &CompiledExpression,
+        ty: ColumnType,
+        count: usize,
+    ) -> Result<Vec<Value>> {
         if count == 0 {
             return Ok(Vec::new());
         }
         let (schema, needs) = (self.cluster.schema(), default.query_needs().unwrap_or_default());
         self.cluster.authorize(needs)?;
-        let mut value = parse_if_calling(default).ok_or_else(|| Error::internal("a default calls no function"))?;
+        let mut value = parse_if_postponed(default).ok_or_else(|| Error::internal("a default calls no function"))?;
+        if schema.client_session().is_none() {
+            substitute_user(&mut value, self.cluster.user())?;
+        }
         let is_kept =
             |name: &str| needs.iter().any(|it| matches!(&it.on, PrivilegeTarget::Routine(own) if own == name));
         keep_functions(&mut value, &is_kept, &*schema)?;

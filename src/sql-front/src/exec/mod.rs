@@ -4,6 +4,7 @@
 //! (`prepare`). One that cannot be finished there arrives like any other statement, and runs on DataFusion.
 
 pub(crate) mod access;
+mod added_columns;
 mod calls;
 mod compound;
 mod database;

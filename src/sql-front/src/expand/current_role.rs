@@ -52,7 +52,7 @@ fn uses_role(function: &ObjectName) -> bool {
     let Some(name) = function.0.last().and_then(ObjectNamePart::as_ident).map(fold_case) else { return false };
     match name.text.as_str() {
         _ if interpreted::is_call(function) => true,
-        "user" | "current_schema" | "current_schemas" => true,
+        "current_user" | "user" | "current_schema" | "current_schemas" => true,
         "pg_typeof" | "pg_size_pretty" => false,
         name => {
             is_catalog_function(name)

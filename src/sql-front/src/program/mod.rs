@@ -11,6 +11,7 @@ mod basic;
 mod bound;
 pub(super) mod literals;
 mod portable;
+pub(super) mod session_calls;
 mod sql;
 pub(super) mod times;
 pub(super) mod user_calls;

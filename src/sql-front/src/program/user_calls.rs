@@ -4,7 +4,8 @@
 //! inlined. The compiler has no catalog, so `ddl::function_calls` hands it both as `[inlined](written, inlined)`. The
 //! dialect has no names in brackets, so no SQL text can contain that call.
 
-use super::{Scope, parse_text};
+use super::session_calls::reads_session;
+use super::{ExprContext, Scope, parse_text};
 use model::program::Step;
 use model::{ColumnType, CompiledExpression, Result};
 use sql_syntax::call::builtin_call;
@@ -87,19 +88,27 @@ pub(crate) fn parse_if_calling(program: &CompiledExpression) -> Option<Expr> {
     qualify_user_calls(&mut expr).then_some(expr)
 }
 
+/// Like `parse_if_calling`, and also for a default that reads the session.
+pub(crate) fn parse_if_postponed(default: &CompiledExpression) -> Option<Expr> {
+    let mut expr = parse_text(default)?;
+    (qualify_user_calls(&mut expr) || reads_session(&expr)).then_some(expr)
+}
+
 /// Returns the expression that the steps of a program compute, if it calls users' functions.
 pub(crate) fn parse_inlined(program: &CompiledExpression) -> Option<Expr> {
     parse_if_calling(program)?;
     parse_text(&CompiledExpression { text: program.sql_step()?.text().to_owned(), steps: Vec::new() })
 }
 
-/// Returns the stand-in for an expression that calls users' functions, which the parser cannot compile; None for any
-/// other expression. It has the text and the columns, and `ddl::function_calls` replaces it.
+/// Returns the stand-in for an expression that calls users' functions, or a default that reads the session. The
+/// parser cannot compile them. It has the text and the columns, and `ddl::function_calls` replaces it. None for any
+/// other expression.
 ///
 /// Errors: those of an unknown column.
 pub(crate) fn postponed(expr: &Expr, scope: Scope<'_>) -> Result<Option<CompiledExpression>> {
     let mut expr = expr.clone();
-    if !qualify_user_calls(&mut expr) {
+    let may_read_session = scope.context == ExprContext::Default && scope.form.rules().uses_binder();
+    if !(qualify_user_calls(&mut expr) || may_read_session && reads_session(&expr)) {
         return Ok(None);
     }
     let steps = column_inputs(&expr, scope)?.into_iter().map(|(step, _)| step).collect();

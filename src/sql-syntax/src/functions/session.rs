@@ -2,7 +2,8 @@
 
 pub const SESSION_FUNCTIONS: &str = "
 current_database, current_catalog | | TEXT | the name of the session's database; `current_catalog` has no parentheses
-user | | TEXT | the same as CURRENT_USER; it has no parentheses
+current_user, user | | TEXT | the calling user, or the owner of a SECURITY DEFINER routine; these have no parentheses
+session_user | | TEXT | the user who has logged in; it has no parentheses
 current_schemas | with implicit | array | the schemas of `search_path` that exist, with or without `pg_catalog`
 current_setting | name [, missing is ok] | TEXT | the value of a run-time parameter, as SHOW writes it; other protocols have none
 set_config | name, value, is local | TEXT | sets a run-time parameter like SET or SET LOCAL, and returns its new value

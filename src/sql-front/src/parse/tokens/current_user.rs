@@ -1,4 +1,6 @@
 //! Replaces CURRENT_USER and its synonyms with a hidden parameter that is bound to the caller's name.
+//!
+//! In a view or a default they stay calls, since they mean the user who later reads or writes.
 
 use crate::parse::tokens::parentheses::TokenInsertions;
 use crate::parse::word_is;
@@ -15,18 +17,46 @@ const BEFORE_TABLES: [&str; 8] = ["table", "view", "exists", "from", "join", "up
 /// Replaces each of these words with a placeholder numbered after the last parameter. Returns whether any was found.
 pub(crate) fn replace_with_parameter(tokens: &mut [TokenWithSpan], params_count: usize) -> bool {
     let creates_schema = word_is(tokens.first(), "create") && word_is(tokens.get(1), "schema");
-    if creates_schema || ABOUT_ROLES.iter().any(|word| word_is(tokens.first(), word)) {
+    let alters_table = word_is(tokens.first(), "alter") && word_is(tokens.get(1), "table");
+    let is_stored = alters_table || defines_view_or_table(tokens);
+    if creates_schema || !is_stored && ABOUT_ROLES.iter().any(|word| word_is(tokens.first(), word)) {
         return false;
     }
     let mut found = false;
     for at in 0..tokens.len() {
         let is_name = follows_name(&tokens[at + 1..]) || at > 0 && precedes_name(&tokens[at - 1], tokens.get(at + 1));
-        if !is_name && WORDS.iter().any(|word| word_is(tokens.get(at), word)) {
+        if is_name || !WORDS.iter().any(|word| word_is(tokens.get(at), word)) {
+            continue;
+        }
+        if is_stored {
+            // The parser would take this synonym for a column.
+            let is_value = !alters_table || word_is(tokens.get(at - 1), "default") || !is_word(&tokens[at - 1]);
+            if is_value && word_is(tokens.get(at), "current_role") {
+                tokens[at].token = Token::make_keyword("CURRENT_USER");
+            }
+        } else {
             tokens[at].token = Token::Placeholder(format!("${}", params_count + 1));
             found = true;
         }
     }
     found
+}
+
+fn is_word(token: &TokenWithSpan) -> bool {
+    matches!(token.token, Token::Word(_))
+}
+
+/// False for CREATE TABLE AS, whose query runs at once.
+fn defines_view_or_table(tokens: &[TokenWithSpan]) -> bool {
+    const MODIFIERS: [&str; 8] = ["or", "replace", "global", "local", "temp", "temporary", "unlogged", "recursive"];
+    let kind = tokens.iter().skip(1).find(|token| !MODIFIERS.iter().any(|word| word_is(Some(token), word)));
+    let mut depth = 0;
+    let has_query = |token: &TokenWithSpan| {
+        depth += i32::from(token.token == Token::LParen) - i32::from(token.token == Token::RParen);
+        depth == 0 && word_is(Some(token), "as")
+    };
+    word_is(tokens.first(), "create")
+        && (word_is(kind, "view") || word_is(kind, "table") && !tokens.iter().any(has_query))
 }
 
 /// Names an output column of a SELECT after such a word. The placeholder would leave it without a name.

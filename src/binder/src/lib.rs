@@ -11,6 +11,7 @@
 //! | `expressions` | binds each form of an expression |
 //! | `overloads`, `coercion` | choose among overloads; find casts and common types |
 //! | `inlining` | binds the query of a user's function in the place of its call |
+//! | `qualification` | writes out the names of a view's query |
 //! | `domains` | writes out the constraints of a domain |
 //! | `scope` | the names that each level of a query can see |
 //! | `relation`, `explain` | the typed tree of a query, and its text for tests |
@@ -24,6 +25,7 @@ mod inlining;
 pub mod key_columns;
 mod overloads;
 pub mod privileges;
+mod qualification;
 mod queries;
 pub mod relation;
 mod scope;
@@ -34,6 +36,7 @@ pub use errors::{AMBIGUOUS_PARAMETER, WINDOWING_ERROR};
 pub use expressions::written_type;
 pub use inlining::RoutineBody;
 pub use overloads::{ResultShape, RoutineDescription, RoutineParameter};
+pub use qualification::qualify;
 pub use queries::ViewDescription;
 
 use model::{Result, sqlstate};
@@ -145,6 +148,8 @@ pub struct Binder<'a> {
     /// The columns of USING that are casts of another column, with that one and the cast.
     merged_casts: BTreeMap<ColumnId, (ColumnId, Expr)>,
     converted_columns: Vec<queries::ConvertedColumn<'a>>,
+    /// Only while a query is being qualified.
+    notes: Option<Box<qualification::Notes>>,
     depth: usize,
     nodes: usize,
 }
@@ -173,6 +178,7 @@ impl<'a> Binder<'a> {
             references: Vec::new(),
             merged_casts: BTreeMap::new(),
             converted_columns: Vec::new(),
+            notes: None,
             depth: 0,
             nodes: 0,
         }

@@ -2,7 +2,8 @@
 
 use crate::Binder;
 use crate::errors::{AMBIGUOUS_ALIAS, at, invalid, malformed, unsupported};
-use crate::expressions::reads_any;
+use crate::expressions::{reads_any, without_parentheses};
+use crate::qualification::{Meaning, address};
 use crate::queries::Lockable;
 use crate::relation::{AggregateCall, Computed, Output, WindowCall};
 use model::error::closest_name;
@@ -25,6 +26,8 @@ pub struct FromItem {
     /// That of a table or a view without an alias, which can also be named with its schema.
     pub stored_name: Option<String>,
     pub columns: Vec<NamedColumn>,
+    /// The own names of those columns of a table or a view that have aliases. Its whole row keeps them.
+    pub replaced_names: Vec<String>,
     /// Those that are neither in `*` nor in its whole row.
     pub system_columns: Vec<NamedColumn>,
     /// Whether it is part of a join. Then that has its columns, and these are only found by a qualified name.
@@ -33,6 +36,8 @@ pub struct FromItem {
     pub is_scalar: bool,
     /// On the nullable side of an outer join, a column that is NULL only where the join has found no row.
     pub mark: Option<ColumnId>,
+    /// Its number in `Binder::notes`.
+    pub noted: Option<usize>,
 }
 
 impl FromItem {
@@ -41,12 +46,22 @@ impl FromItem {
             name,
             stored_name: None,
             columns,
+            replaced_names: Vec::new(),
             system_columns: Vec::new(),
             is_joined: false,
             is_scalar: false,
             mark: None,
+            noted: None,
         }
     }
+}
+
+/// The names of the fields in the whole row of a table or a view that has column aliases.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FieldNames {
+    Own,
+    /// Only for a field that is selected at once, as in `(t).a`.
+    Aliases,
 }
 
 /// The columns of one use of a table.
@@ -85,6 +100,8 @@ impl Clause {
 
 #[derive(Default)]
 pub struct Level<'a> {
+    /// None for VALUES, a set operation or a write.
+    pub select: Option<&'a ast::Select>,
     pub items: Vec<FromItem>,
     pub keyed_tables: Vec<KeyedColumns>,
     pub lockable: Lockable,
@@ -203,7 +220,7 @@ impl<'a> Binder<'a> {
     pub(crate) fn name(&mut self, parts: &[&Ident]) -> Result<Expr> {
         let result = match parts {
             [name] => self.unqualified_name(name),
-            [table @ .., column] => self.qualified_name(table, &folded(column)),
+            [table @ .., column] => self.qualified_name(table, &folded(column)).map(|it| self.named_column(parts, it)),
             [] => Err(malformed("the column has no name")),
         };
         result.map_err(|error| parts.iter().take(1).fold(error, |error, first| at(first.span)(error)))
@@ -211,20 +228,35 @@ impl<'a> Binder<'a> {
 
     fn unqualified_name(&mut self, ident: &Ident) -> Result<Expr> {
         let name = folded(ident);
-        let found = self.levels().find_map(|(number, level)| {
-            let system = level.items.iter().flat_map(|item| &item.system_columns);
-            find_column(exposed_columns(&level.items).chain(system), &name).transpose().map(|id| (number, id))
-        });
-        match (found, self.item(&[ident])) {
-            (Some((level, id)), _) => Ok(self.refer_to(level, id?)),
-            (None, Ok((level, item))) if item.is_scalar => Ok(self.refer_to(level, item.columns[0].id)),
-            (None, Ok(_)) => self.row_of(&[ident]),
+        match (self.visible_column(&name), self.item(&[ident])) {
+            (Some((level, id)), _) => Ok(self.named_column(&[ident], Reference { level, id: id? })),
+            (None, Ok((level, item))) if item.is_scalar => {
+                Ok(self.named_column(&[ident], Reference { level, id: item.columns[0].id }))
+            }
+            (None, Ok(_)) => self.named_row(ident, FieldNames::Own),
             (None, Err(error)) if error.sqlstate() == AMBIGUOUS_ALIAS => Err(error),
             (None, Err(_)) if is_default_keyword(ident) => Err(malformed("DEFAULT is not allowed in this place")),
             // The parser takes this keyword for a name.
             (None, Err(_)) if name == "current_schema" && self.catalog.is_lenient() => self.call(&name, []),
-            (None, Err(_)) => self.aliased_value(&name),
+            (None, Err(_)) => {
+                let select = self.level.select.map(address);
+                self.note(|notes| select.into_iter().for_each(|it| notes.add_name(&[ident], Meaning::Output(it))));
+                self.aliased_value(&name)
+            }
         }
+    }
+
+    /// Finds a column by its name alone, with its level.
+    fn visible_column(&self, name: &str) -> Option<(usize, Result<ColumnId>)> {
+        self.levels().find_map(|(number, level)| {
+            let system = level.items.iter().flat_map(|item| &item.system_columns);
+            find_column(exposed_columns(&level.items).chain(system), name).transpose().map(|id| (number, id))
+        })
+    }
+
+    fn named_column(&mut self, parts: &[&Ident], Reference { level, id }: Reference) -> Expr {
+        self.note(|notes| notes.add_column(parts, id));
+        self.refer_to(level, id)
     }
 
     fn aliased_value(&mut self, name: &str) -> Result<Expr> {
@@ -242,7 +274,7 @@ impl<'a> Binder<'a> {
         self.count_nodes(value.nodes().count()).map(|()| value)
     }
 
-    fn qualified_name(&mut self, table: &[&Ident], name: &str) -> Result<Expr> {
+    fn qualified_name(&self, table: &[&Ident], name: &str) -> Result<Reference> {
         let (level, item) = self.item(table)?;
         let known = item.columns.iter().map(|column| column.name.as_str());
         let missing = || {
@@ -250,7 +282,7 @@ impl<'a> Binder<'a> {
             Error { message: format!("column {table}.{name} does not exist"), ..no_such_column(name, known) }
         };
         let id = find_column(item.columns.iter().chain(&item.system_columns), name)?.ok_or_else(missing)?;
-        Ok(self.refer_to(level, id))
+        Ok(Reference { level, id })
     }
 
     fn item(&self, table: &[&Ident]) -> Result<(usize, &FromItem)> {
@@ -276,20 +308,54 @@ impl<'a> Binder<'a> {
     /// Expands `table.*`.
     pub(crate) fn star_of(&mut self, table: &ast::ObjectName) -> Result<Vec<Output>> {
         let (level, item) = self.item(&idents(table)?)?;
-        self.outputs_of(level, self.shown(item.columns.iter()))
+        let columns = self.shown(item.columns.iter());
+        self.note(|notes| notes.add_star(address(table), &columns));
+        self.outputs_of(level, columns)
     }
 
     /// Binds `table.*` as one value.
     pub(crate) fn whole_row(&mut self, table: &ast::ObjectName) -> Result<Expr> {
-        self.row_of(&idents(table)?)
+        self.starred_row(table, FieldNames::Own)
+    }
+
+    /// Binds the value before a dot or a subscript.
+    pub(crate) fn accessed_value(&mut self, value: &'a ast::Expr) -> Result<Expr> {
+        let has_aliases = |name: &Ident| self.item(&[name]).is_ok_and(|(_, item)| !item.replaced_names.is_empty());
+        match without_parentheses(value) {
+            ast::Expr::Identifier(name) if has_aliases(name) && self.visible_column(&folded(name)).is_none() => {
+                self.named_row(name, FieldNames::Aliases)
+            }
+            ast::Expr::QualifiedWildcard(table, _) => self.starred_row(table, FieldNames::Aliases),
+            _ => self.expr(value),
+        }
+    }
+
+    fn named_row(&mut self, table: &Ident, names: FieldNames) -> Result<Expr> {
+        let noted = self.item(&[table])?.1.noted;
+        self.note(|notes| noted.into_iter().for_each(|item| notes.add_name(&[table], Meaning::Row(item))));
+        self.row_of(&[table], names)
+    }
+
+    fn starred_row(&mut self, table: &ast::ObjectName, names: FieldNames) -> Result<Expr> {
+        let parts = idents(table)?;
+        let noted = self.item(&parts)?.1.noted;
+        self.note(|notes| noted.into_iter().for_each(|item| notes.add_row(table, item)));
+        self.row_of(&parts, names)
     }
 
     /// A row that an outer join has not found is NULL, and no record of NULLs.
-    fn row_of(&mut self, table: &[&Ident]) -> Result<Expr> {
-        let (level, &FromItem { ref columns, mark, .. }) = self.item(table)?;
+    fn row_of(&mut self, table: &[&Ident], names: FieldNames) -> Result<Expr> {
+        let (level, item) = self.item(table)?;
+        let (mut columns, mark) = (item.columns.clone(), item.mark);
+        if item.is_scalar && names == FieldNames::Own {
+            return Ok(self.refer_to(level, columns[0].id));
+        }
+        if names == FieldNames::Own {
+            columns.iter_mut().zip(&item.replaced_names).for_each(|(column, own)| column.name.clone_from(own));
+        }
         // The front end's queries for writes add a number to each row, and also read a hidden key.
         let is_added = |at: usize, name: &str| is_hidden_name(name) || at == 0 && name == ROW_NUMBER_COLUMN;
-        let fields = columns.iter().enumerate().filter(|(at, it)| !is_added(*at, &it.name)).map(|(_, it)| it.clone());
+        let fields = columns.into_iter().enumerate().filter(|(at, it)| !is_added(*at, &it.name)).map(|(_, it)| it);
         let record = self.outputs_of(level, fields.collect()).and_then(|fields| self.record(fields))?;
         let Some(mark) = mark else { return Ok(record) };
         let ty = record.ty.clone();
@@ -304,9 +370,11 @@ impl<'a> Binder<'a> {
         columns.filter(|column| !self.columns[column.id.0].is_hidden).cloned().collect()
     }
 
-    /// Expands `*`.
-    pub(crate) fn star(&mut self) -> Result<Vec<Output>> {
-        self.outputs_of(self.level_number(), self.shown(exposed_columns(&self.level.items)))
+    /// Expands `*`, which is implied if it is not `written`.
+    pub(crate) fn star(&mut self, written: Option<&ast::SelectItem>) -> Result<Vec<Output>> {
+        let columns = self.shown(exposed_columns(&self.level.items));
+        self.note(|notes| written.into_iter().for_each(|item| notes.add_star(address(item), &columns)));
+        self.outputs_of(self.level_number(), columns)
     }
 
     fn outputs_of(&mut self, level: usize, columns: Vec<NamedColumn>) -> Result<Vec<Output>> {

@@ -9,6 +9,7 @@ use postgres::types::{Field, Type};
 use sql_cluster::Schema;
 use sql_cluster::result::ResultColumn;
 use sql_syntax::parameter::Parameters;
+use sql_syntax::qualified::QualifiedQuery;
 use sqlparser::ast::{DataType, Query};
 use std::sync::Arc;
 
@@ -47,6 +48,11 @@ pub trait Planner: Send + Sync {
 
     /// Errors: name and type errors.
     fn merged_columns(&self, schema: &dyn Schema, query: &Query) -> Result<MergedColumns>;
+
+    /// Puts the query of a new view into the form of `sql_syntax::qualified`.
+    ///
+    /// Errors: name and type errors.
+    fn qualify(&self, schema: &dyn Schema, query: &mut Query) -> Result<QualifiedQuery>;
 
     /// See `Engine::lower_query`.
     fn lower_query(

@@ -10,6 +10,7 @@ use sql_cluster::result::{ResultColumn, RowSet, RowSink};
 use sql_cluster::stop::StopFlag;
 use sql_cluster::{Cluster, FunctionCaller, Schema};
 use sql_syntax::parameter::Parameters;
+use sql_syntax::qualified::QualifiedQuery;
 use sqlparser::ast::{CastKind, DataType, Expr, Query, SelectItem, SetExpr};
 use std::sync::Arc;
 use std::time::Instant;
@@ -78,6 +79,11 @@ pub trait QueryEngine: Send + Sync {
     ///
     /// Errors: name resolution errors.
     fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<(String, String)>>;
+
+    /// Like `resolve`, into the form of `sql_syntax::qualified`. Only for a schema that `uses_binder`.
+    ///
+    /// Errors: name and type errors.
+    fn qualify(&self, schema: &dyn Schema, query: &mut Query) -> Result<QualifiedQuery>;
 
     /// Plans a query without running it, and returns its columns with PostgreSQL's names for the engine's types.
     ///

@@ -19,6 +19,7 @@ use sql_cluster::result::ResultColumn;
 use sql_engine::planning::{MergedColumns, Planner};
 use sql_functions::limits::value_size::check_column_limit;
 use sql_syntax::parameter::Parameters;
+use sql_syntax::qualified::QualifiedQuery;
 use sqlparser::ast::{DataType, Query};
 use std::sync::Arc;
 
@@ -108,6 +109,11 @@ impl Planner for BinderPlanner {
     fn merged_columns(&self, schema: &dyn Schema, query: &Query) -> Result<MergedColumns> {
         let style = self.style_with_time(schema)?;
         description::merged_columns(&SchemaCatalog::new(schema, &style), query)
+    }
+
+    fn qualify(&self, schema: &dyn Schema, query: &mut Query) -> Result<QualifiedQuery> {
+        let style = self.style_with_time(schema)?;
+        binder::qualify(query, &SchemaCatalog::new(schema, &style), &style)
     }
 
     fn lower_query(

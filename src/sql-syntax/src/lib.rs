@@ -24,6 +24,7 @@ pub mod parts;
 pub mod patterns;
 pub mod position;
 pub mod printing;
+pub mod qualified;
 mod quoted_names;
 pub mod search_and_cycle;
 pub mod server_functions;

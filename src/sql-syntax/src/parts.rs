@@ -2,8 +2,8 @@
 
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    Expr, GroupByExpr, Ident, ObjectName, Query, Select, SelectFlavor, SelectItem, SetExpr, TableAlias, TableFactor,
-    TableWithJoins, With,
+    Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, ObjectName, Query, Select, SelectFlavor, SelectItem,
+    SetExpr, TableAlias, TableFactor, TableWithJoins, With,
 };
 
 /// A quoted identifier, which is not case-folded.
@@ -55,6 +55,17 @@ pub fn derived_table(subquery: Query, alias: TableAlias) -> TableFactor {
 /// A subquery in FROM, which is LATERAL if `lateral` is true.
 pub fn lateral_table_if(lateral: bool, subquery: Query, alias: TableAlias) -> TableFactor {
     TableFactor::Derived { lateral, subquery: Box::new(subquery), alias: Some(alias), sample: None }
+}
+
+/// The ON, USING or NATURAL of a join. None for CROSS JOIN, and for the joins of other dialects.
+pub fn join_constraint(operator: &mut JoinOperator) -> Option<&mut JoinConstraint> {
+    use JoinOperator as J;
+    match operator {
+        J::Join(on) | J::Inner(on) | J::FullOuter(on) => Some(on),
+        J::Left(on) | J::LeftOuter(on) | J::Right(on) | J::RightOuter(on) => Some(on),
+        J::Semi(on) | J::LeftSemi(on) | J::RightSemi(on) | J::Anti(on) | J::LeftAnti(on) | J::RightAnti(on) => Some(on),
+        _ => None,
+    }
 }
 
 /// A query with a body and no other clauses.

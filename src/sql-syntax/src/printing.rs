@@ -4,16 +4,44 @@
 //! column replaces its alias, and BETWEEN SYMMETRIC swaps its bounds. So operands get parentheses here, by precedence.
 
 use crate::quoted_names::NameEscaper;
+use crate::search_and_cycle::traversals;
 use crate::walk::{self, RewritingVisitor};
 use model::Result;
-use sqlparser::ast::{BinaryOperator, CastKind, Expr, UnaryOperator, Value, ValueWithSpan};
+use sqlparser::ast::{
+    BinaryOperator, CastKind, Expr, Ident, OrderBy, OrderByKind, Query, UnaryOperator, Value, ValueWithSpan,
+};
 use std::fmt::Display;
 
 /// Prints a query or an expression.
 pub fn to_sql(mut tree: impl walk::Tree + Display) -> Result<String> {
+    let mut clauses = TraversalClauses(Vec::new());
+    walk::change(&mut tree, &mut clauses)?;
     walk::change(&mut tree, &mut Printer)?;
     walk::change(&mut tree, &mut NameEscaper)?;
-    Ok(tree.to_string())
+    let move_out = |text: String, clauses: &String| {
+        model::budget::checkpoint();
+        text.replacen(&format!(" ORDER BY \0{clauses}\0)"), &format!(") {clauses}"), 1)
+    };
+    Ok(clauses.0.iter().fold(tree.to_string(), move_out))
+}
+
+/// SEARCH and CYCLE follow the parenthesis of their query, where the tree has no place. So their text is first printed as
+/// its ORDER BY, between two NULs.
+struct TraversalClauses(Vec<String>);
+
+impl RewritingVisitor for TraversalClauses {
+    fn leave_query(&mut self, query: &mut Query) -> Result<()> {
+        let clauses: Vec<String> = traversals(query.order_by.as_ref()).iter().map(ToString::to_string).collect();
+        if let Some(OrderBy { kind: OrderByKind::Expressions(keys), .. }) = &mut query.order_by
+            && !clauses.is_empty()
+        {
+            let text = clauses.join(" ");
+            keys.truncate(1);
+            keys[0].expr = Expr::Identifier(Ident::new(format!("\0{text}\0")));
+            self.0.push(text);
+        }
+        Ok(())
+    }
 }
 
 /// The levels of the parser, from the one that binds least. See `operators` for those that differ from PostgreSQL's.

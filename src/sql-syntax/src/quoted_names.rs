@@ -4,11 +4,12 @@
 //! as another name, or as SQL. Its traversal does not visit names, so this file lists their places in the clauses that
 //! the dialect accepts.
 
+use crate::parts::join_constraint;
 use crate::walk::RewritingVisitor;
 use model::Result;
 use sqlparser::ast::{
     ArrayElemTypeDef, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, JoinConstraint,
-    JoinOperator, NamedWindowDefinition, NamedWindowExpr, ObjectName, ObjectNamePart, Query, Select, SelectItem,
+    NamedWindowDefinition, NamedWindowExpr, ObjectName, ObjectNamePart, Query, Select, SelectItem,
     SelectItemQualifiedWildcardKind, TableAlias, TableFactor, TableWithJoins, TypedString, WindowType,
 };
 
@@ -133,23 +134,8 @@ fn escape_argument(argument: &mut FunctionArg) {
 }
 
 fn escape_using(from: &mut TableWithJoins) {
-    use JoinOperator as J;
     for join in &mut from.joins {
-        if let J::Join(on)
-        | J::Inner(on)
-        | J::Left(on)
-        | J::LeftOuter(on)
-        | J::Right(on)
-        | J::RightOuter(on)
-        | J::FullOuter(on)
-        | J::Semi(on)
-        | J::LeftSemi(on)
-        | J::RightSemi(on)
-        | J::Anti(on)
-        | J::LeftAnti(on)
-        | J::RightAnti(on) = &mut join.join_operator
-            && let JoinConstraint::Using(columns) = on
-        {
+        if let Some(JoinConstraint::Using(columns)) = join_constraint(&mut join.join_operator) {
             columns.iter_mut().for_each(escape_parts);
         }
     }

@@ -5,6 +5,7 @@
 //! | `SEARCH DEPTH FIRST BY a, b SET s`         | `('pico$depth', 's', 'a', 'b')`           |
 //! | `CYCLE a, b SET m TO 1 DEFAULT 0 USING p`  | `('pico$cycle', 'm', 'p', 1, 0, 'a', 'b')` |
 
+use crate::parts::quoted_text;
 use sqlparser::ast::{Expr, OrderBy, OrderByKind, Value, ValueWithSpan};
 
 pub const DEPTH_FIRST: &str = "pico$depth";
@@ -32,6 +33,22 @@ pub enum TraversalKind {
         found: Box<Expr>,
         otherwise: Box<Expr>,
     },
+}
+
+/// Prints the clause as it is written after a WITH query.
+impl std::fmt::Display for Traversal {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let names = |names: &[String]| names.iter().map(|name| quoted_text(name)).collect::<Vec<_>>().join(", ");
+        let (first, rest) = self.added.split_at(1);
+        let (columns, set) = (names(&self.columns), names(first));
+        match &self.kind {
+            TraversalKind::DepthFirst => write!(out, "SEARCH DEPTH FIRST BY {columns} SET {set}"),
+            TraversalKind::BreadthFirst => write!(out, "SEARCH BREADTH FIRST BY {columns} SET {set}"),
+            TraversalKind::Cycle { found, otherwise } => {
+                write!(out, "CYCLE {columns} SET {set} TO {found} DEFAULT {otherwise} USING {}", names(rest))
+            }
+        }
+    }
 }
 
 /// Returns the clauses that an ORDER BY stands for; none for a real one.

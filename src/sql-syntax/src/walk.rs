@@ -27,7 +27,15 @@ pub trait RewritingVisitor {
         Ok(())
     }
 
+    fn leave_select(&mut self, _: &mut Select) -> Result<()> {
+        Ok(())
+    }
+
     fn enter_table(&mut self, _: &mut TableFactor) -> Result<()> {
+        Ok(())
+    }
+
+    fn leave_table(&mut self, _: &mut TableFactor) -> Result<()> {
         Ok(())
     }
 
@@ -55,6 +63,10 @@ pub trait ReadingVisitor {
     }
 
     fn leave_query(&mut self, _: &Query) -> Result<()> {
+        Ok(())
+    }
+
+    fn enter_table(&mut self, _: &TableFactor) -> Result<()> {
         Ok(())
     }
 
@@ -163,8 +175,16 @@ impl VisitorMut for Changing<'_> {
         flow(self.0.enter_select(select))
     }
 
+    fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
+        flow(self.0.leave_select(select))
+    }
+
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Error> {
         flow(self.0.enter_table(factor))
+    }
+
+    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Error> {
+        flow(self.0.leave_table(factor))
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
@@ -195,6 +215,10 @@ impl ast::Visitor for Reading<'_> {
 
     fn post_visit_query(&mut self, query: &Query) -> ControlFlow<Error> {
         flow(self.0.leave_query(query))
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Error> {
+        flow(self.0.enter_table(factor))
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Error> {

@@ -14,6 +14,7 @@ use sql_functions::errors::from_datafusion_error;
 use sql_functions::limits::value_size::rows_within_copy_limit;
 use sql_functions::types::{is_vector, stored_type};
 use sql_syntax::parameter::Parameters;
+use sql_syntax::qualified::QualifiedQuery;
 use sql_syntax::server_functions::has_side_effects_without_from;
 use sqlparser::ast::{DataType, Query};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -115,6 +116,10 @@ impl QueryEngine for EngineWithLimits {
     fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<(String, String)>> {
         let outputs = self.engine.resolve(schema, query)?;
         Ok(outputs.into_iter().map(|output| (output.planned, output.name)).collect())
+    }
+
+    fn qualify(&self, schema: &dyn Schema, query: &mut Query) -> Result<QualifiedQuery> {
+        self.engine.qualify(schema, query)
     }
 
     fn fields(&self, schema: &Arc<dyn Schema>, query: &Query) -> Result<Vec<Field>> {

@@ -69,12 +69,15 @@ impl<'a> Binder<'a> {
     /// Binds the fields of `(a, b)` or `ROW(a, b)`. None for any other expression.
     pub(super) fn row_constructor(&mut self, expr: &'a ast::Expr) -> Option<Result<Vec<Expr>>> {
         match expr {
-            ast::Expr::Tuple(items) => {
-                Some(items.iter().try_fold(Vec::new(), |fields, item| self.add_field(fields, item)))
-            }
+            ast::Expr::Tuple(items) => Some(self.row_values(items)),
             ast::Expr::Function(function) if is_keyword(&function.name, "row") => Some(self.row_fields(function)),
             _ => None,
         }
+    }
+
+    /// Binds a list of values, in which `table.*` stands for the columns.
+    pub(crate) fn row_values(&mut self, items: &'a [ast::Expr]) -> Result<Vec<Expr>> {
+        items.iter().try_fold(Vec::new(), |fields, item| self.add_field(fields, item))
     }
 
     pub(super) fn row_fields(&mut self, row: &'a ast::Function) -> Result<Vec<Expr>> {
@@ -128,7 +131,7 @@ impl<'a> Binder<'a> {
                 let parts: Vec<_> = [first].into_iter().chain(chain.iter().map_while(part)).collect();
                 (self.name(&parts)?, &chain[parts.len() - 1..])
             }
-            _ => (self.expr(root)?, chain),
+            _ => (self.accessed_value(root)?, chain),
         };
         let subscript = |step: &'a AccessExpr| if let AccessExpr::Subscript(it) = step { Some(it) } else { None };
         let mut steps = chain.chunk_by(|a, b| matches!((a, b), (AccessExpr::Subscript(_), AccessExpr::Subscript(_))));

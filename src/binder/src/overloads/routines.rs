@@ -190,6 +190,7 @@ impl Binder<'_> {
         if self.inlined.as_ref().is_some_and(|inlined| !inlined.calls.contains(&routine.name)) {
             return Err(unsupported("a call that its function did not have when it was created"));
         }
+        self.note(|notes| notes.add_call(&routine.name, false));
         let default = |position: usize| {
             let missing = || Err(Error::internal("a call leaves out an argument that has no default"));
             routine.parameters[position].default.clone().unwrap_or_else(missing)

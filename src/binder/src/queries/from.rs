@@ -175,13 +175,20 @@ impl<'a> Binder<'a> {
             }
             _ => return Err(unsupported("this kind of item in FROM")),
         };
+        let source = self.notes.as_deref().map(|notes| self.source_of_item(factor, &item, notes)).transpose()?;
         if let Some(alias) = alias {
             if let Some(table) = item.stored_name.as_ref().filter(|_| alias.name.value == postgres::COPIED_TABLE_ALIAS)
             {
                 item.columns.retain(|column| !self.catalog.is_generated(table, &column.name));
             }
+            if item.stored_name.is_some() {
+                item.replaced_names = item.columns.iter().take(alias.columns.len()).map(|it| it.name.clone()).collect();
+            }
             (item.name, item.stored_name) = (Some(folded(&alias.name)), None);
             rename_columns(item.columns.iter_mut().map(|column| &mut column.name), alias)?;
+        }
+        if let Some((notes, (kind, table))) = self.notes.as_mut().zip(source) {
+            item.noted = Some(notes.add_item(factor, &item, kind, table));
         }
         self.level.lockable.items.push(LockItem { name: item.name.clone(), kind, is_nullable: false });
         self.level.items.push(item);
@@ -191,7 +198,9 @@ impl<'a> Binder<'a> {
     pub(crate) fn stored_table(&self, name: &ast::ObjectName) -> Result<Arc<TableDescription>> {
         let parts = folded_parts(name)?;
         self.catalog.table(&parts).ok_or_else(|| {
-            at(name.span())(Error::new(Code::NoSuchTable, format!("relation \"{}\" does not exist", parts.join("."))))
+            // The parser writes the table `s.t` as `public."s.t"`.
+            let shown = parts.last().filter(|last| last.contains('.')).cloned().unwrap_or_else(|| parts.join("."));
+            at(name.span())(Error::new(Code::NoSuchTable, format!("relation \"{shown}\" does not exist")))
         })
     }
 

@@ -7,6 +7,7 @@ use super::select::{Results, SelectItem, expand};
 use crate::Binder;
 use crate::errors::{WINDOWING_ERROR, invalid, malformed, too_complex, unsupported};
 use crate::expressions::{argument_list, check_plain_call, is_keyword, reads_any, without_parentheses};
+use crate::qualification::address;
 use crate::relation::{Computed, Relation, Step};
 use crate::scope::Level;
 use model::{Result, sqlstate};
@@ -188,6 +189,8 @@ impl<'a> Binder<'a> {
             return Err(unsupported("the same set-returning call in a key of GROUP BY and outside it"));
         }
         let dependent = self.dependent_columns(&read, &sets)?;
+        let select = self.level.select.map(address);
+        self.note(|notes| select.into_iter().for_each(|select| notes.add_dependent_keys(select, &dependent)));
         sets.iter_mut().for_each(|set| set.extend(&dependent));
         let columns = keys.iter().map(|key| key.column).chain(dependent).collect();
         keys.retain(|key| key.value.operation != Operation::Column(key.column));

@@ -4,6 +4,7 @@ use super::description::ConvertedColumn;
 use super::from::check_distinct_names;
 use crate::Binder;
 use crate::errors::{invalid, malformed, refuse_present, unsupported};
+use crate::qualification::Origin;
 use crate::relation::{Computed, JoinKind, Query, Relation, Step, Subquery, SubqueryKind};
 use crate::scope::{Clause, FromItem, NamedColumn, exposed_columns, find_column, folded, idents, no_such_column};
 use model::{Result, sqlstate};
@@ -56,6 +57,20 @@ fn shared_names(constraint: &JoinConstraint, sides: &[Vec<NamedColumn>; 2]) -> R
         JoinConstraint::On(_) | JoinConstraint::None => {}
     }
     Ok(names)
+}
+
+/// The origin of a column of USING that has the value of this `side`, and is converted between these types.
+fn merged_origin(sides: [Origin; 2], kind: JoinKind, side: usize, [from, to]: [&Type; 2]) -> Origin {
+    if kind == JoinKind::Full {
+        return Origin::Coalesce(Box::new(sides));
+    }
+    // The engine, which reads the view over IPROTO, knows the name only without quotes.
+    let named = |name: &str| ast::DataType::Custom(vec![ast::Ident::new(name)].into(), Vec::new());
+    let cast = match to {
+        Type::Base(base, _) if !from.is_same(to) => base.info().map(|info| named(info.name)),
+        _ => None,
+    };
+    cast.into_iter().fold(sides[side].clone(), |value, ty| Origin::Cast(Box::new(value), ty))
 }
 
 /// The result of USING.
@@ -154,14 +169,13 @@ impl<'a> Binder<'a> {
         kind: JoinKind,
         join: &'a ast::Join,
     ) -> Result<Merged> {
-        let mut merged = Merged::default();
+        let (mut merged, mut noted) = (Merged::default(), Vec::new());
         for name in names {
-            let mut column = |side: &[NamedColumn]| -> Result<Expr> {
-                let id = find_column(side, name)?
-                    .ok_or_else(|| no_such_column(name, side.iter().map(|it| it.name.as_str())))?;
-                Ok(self.refer_to(self.level_number(), id))
+            let column = |side: &[NamedColumn]| {
+                find_column(side, name)?.ok_or_else(|| no_such_column(name, side.iter().map(|it| it.name.as_str())))
             };
-            let pair = [column(&sides[0])?, column(&sides[1])?];
+            let ids = [column(&sides[0])?, column(&sides[1])?];
+            let pair = ids.map(|id| self.refer_to(self.level_number(), id));
             let [mut left, mut right] = pair.clone();
             let ty = self.unify([&mut left, &mut right], "USING")?;
             let own_types = pair.each_ref().map(|side| side.ty.clone());
@@ -178,6 +192,10 @@ impl<'a> Binder<'a> {
                     cast,
                 });
             }
+            let origins = self.notes.as_ref().and_then(|notes| Some([notes.origin(ids[0])?, notes.origin(ids[1])?]));
+            let side = usize::from(is_right);
+            let origin = origins.clone().map(|sides| merged_origin(sides, kind, side, [&own_types[side], &ty]));
+            noted.extend(origins);
             let value = match kind {
                 JoinKind::Full => Expr::new(Operation::Coalesce, [left, right], ty),
                 _ if is_right => right,
@@ -190,10 +208,14 @@ impl<'a> Binder<'a> {
                 if let Some(Operation::Column(source)) = value.cast_operand().map(|it| &it.operation) {
                     self.merged_casts.insert(column, (*source, value.clone()));
                 }
+                self.note(|notes| origin.into_iter().for_each(|origin| notes.add_merged_column(column, origin)));
                 merged.computed.push(Computed { column, value });
                 column
             };
             merged.columns.push(NamedColumn { name: name.clone(), id });
+        }
+        if matches!(kind_of(join, true)?.1, JoinConstraint::Using(_) | JoinConstraint::Natural) {
+            self.note(|notes| notes.add_join(join, noted));
         }
         Ok(merged)
     }

@@ -107,7 +107,7 @@ impl<'a> Binder<'a> {
 
     fn values(&mut self, values: &'a ast::Values) -> Result<(Source, Vec<Field>)> {
         self.level.clause = Clause::Plain("VALUES");
-        let mut rows = values.rows.iter().map(|row| self.exprs(row.iter())).collect::<Result<Vec<_>>>()?;
+        let mut rows = values.rows.iter().map(|row| self.row_values(row)).collect::<Result<Vec<_>>>()?;
         let width = rows.first().map_or(0, Vec::len);
         if rows.iter().any(|row| row.len() != width) {
             return Err(malformed("VALUES lists must all be the same length"));

@@ -5,6 +5,7 @@ use super::select::SelectItem;
 use crate::Binder;
 use crate::errors::{at, invalid, malformed, refuse_present, unsupported};
 use crate::expressions::without_parentheses;
+use crate::qualification::address;
 use crate::relation::{SortKey, Step};
 use crate::scope::{Clause, exposed_columns, find_column, folded};
 use model::{Result, Value, sqlstate};
@@ -148,6 +149,11 @@ impl<'a> Binder<'a> {
         let Some(position) = self.output_of_key(key, items, clause)? else {
             return self.expr(key).and_then(|key| self.comparable(key));
         };
+        let (key, select) = (without_parentheses(key), self.level.select.map(address));
+        // In GROUP BY, a column that is added later would hide the name of an output.
+        if self.level.clause == Clause::GroupBy || !matches!(key, ast::Expr::Identifier(_)) && !is_literal(key) {
+            self.note(|notes| select.into_iter().for_each(|select| notes.add_key(key, select, position)));
+        }
         let output = &mut items[position].output.value;
         *output = self.copy(output).and_then(|value| self.comparable(value))?;
         Ok(output.clone())

@@ -29,7 +29,7 @@ pub fn output_name(written: &ast::Expr, bound: &Expr, subqueries: &[Subquery]) -
 
 fn type_name(ty: &Type) -> String {
     match ty.element().unwrap_or(ty) {
-        Type::Enum(definition) => definition.name.clone(),
+        Type::Enum(definition) => without_schema(&definition.name),
         other => format!("{:#}", other.without_modifier()),
     }
 }
@@ -38,7 +38,11 @@ fn type_name(ty: &Type) -> String {
 fn user_type_of(written: &ast::DataType) -> Option<String> {
     let ast::DataType::Custom(name, _) = dimensions_and_element(written).1 else { return None };
     let name = folded(name.0.last()?.as_ident()?);
-    (name.starts_with('_') || user_type_name(written).is_some()).then_some(name)
+    (name.starts_with('_') || user_type_name(written).is_some()).then(|| without_schema(&name))
+}
+
+fn without_schema(stored_name: &str) -> String {
+    model::namespace::split_name(stored_name, |_| true).1.to_owned()
 }
 
 fn own_name(written: &ast::Expr, subquery: Option<&Subquery>) -> Option<String> {

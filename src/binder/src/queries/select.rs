@@ -73,13 +73,15 @@ impl<'a> Binder<'a> {
         let recursions = self.recursive_references();
         let from = self.from(&select.from)?;
         let is_recursive = self.recursive_references() > recursions;
-        self.level.named_windows = &select.named_window;
+        (self.level.select, self.level.named_windows) = (Some(select), &select.named_window);
         self.level.has_keys = select.distinct.is_some()
             || matches!(&select.group_by, ast::GroupByExpr::Expressions(keys, _) if !keys.is_empty());
         self.level.clause = Clause::Select;
         let mut results = Results::default();
         for item in &select.projection {
-            results.items.extend(self.select_item(item)?);
+            let bound = self.select_item(item)?;
+            self.note(|notes| notes.add_labels(item, bound.iter().map(|it| it.output.name.clone())));
+            results.items.extend(bound);
         }
         let filtered = from.filtered(self.clause_condition(Clause::Plain("WHERE"), select.selection.as_ref())?);
         self.note_aliases(select, &results.items, tail)?;
@@ -151,7 +153,7 @@ impl<'a> Binder<'a> {
         let (relation, item) = self.source(source, fields, None)?;
         self.level.items.push(item);
         self.level.clause = Clause::Plain("this ORDER BY");
-        let mut results = Results { items: expanded(self.star()?), ..Results::default() };
+        let mut results = Results { items: expanded(self.star(None)?), ..Results::default() };
         self.order_by(tail, &mut results)?;
         let limit = self.limit(tail)?;
         Ok(self.finish(relation, results, limit))
@@ -175,7 +177,7 @@ impl<'a> Binder<'a> {
             I::UnnamedExpr(expr) => (without_parentheses(expr), None),
             I::ExprWithAlias { expr, alias } => (without_parentheses(expr), Some(folded(alias))),
             I::Wildcard(_) if self.level.items.is_empty() => return Err(malformed("SELECT * needs FROM")),
-            I::Wildcard(options) if is_plain(options) => return self.star().map(expanded),
+            I::Wildcard(options) if is_plain(options) => return self.star(Some(item)).map(expanded),
             I::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), options) if is_plain(options) => {
                 return self.star_of(table).map(expanded);
             }

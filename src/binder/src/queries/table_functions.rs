@@ -38,6 +38,9 @@ impl<'a> Binder<'a> {
             false => self.arguments(arguments).and_then(|it| self.routine_call(&name, &routines, it)),
         };
         let mut call = call.map_err(|error| at(written.span())(error))?;
+        if let Some(routine) = routines.iter().find(|it| call.operation == Operation::Routine(it.number)) {
+            self.note(|notes| notes.add_call(&routine.name, true));
+        }
         if matches!(call.ty, Type::Base(Base::RECORD, _)) {
             call.ty = self.defined_record(alias)?;
         } else {

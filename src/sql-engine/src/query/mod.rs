@@ -49,6 +49,7 @@ use sql_functions::limits::value_size::size_of_scalar;
 use sql_functions::limits::{depth, function_memory};
 use sql_functions::types;
 use sql_syntax::parameter::Parameters;
+use sql_syntax::qualified::QualifiedQuery;
 use sqlparser::ast::Query;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -275,6 +276,14 @@ impl Engine {
     pub fn describe(&self, schema: &dyn Schema, query: &Query, parameters: &mut [Type]) -> Result<Vec<Field>> {
         let planner = self.session.planner_for(schema).ok_or_else(|| Error::internal("the caller has no planner"))?;
         planner.describe(schema, query, parameters)
+    }
+
+    /// See `Planner::qualify`.
+    ///
+    /// Errors: also `Internal` for a caller that no planner serves.
+    pub fn qualify(&self, schema: &dyn Schema, query: &mut Query) -> Result<QualifiedQuery> {
+        let planner = self.session.planner_for(schema).ok_or_else(|| Error::internal("the caller has no planner"))?;
+        planner.qualify(schema, query)
     }
 
     /// See `Planner::record_types`. The list is empty for a caller that no planner serves.

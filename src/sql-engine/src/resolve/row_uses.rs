@@ -11,6 +11,7 @@ use crate::rewrite::{binary, call, chain_conditions, negated_if, text};
 use model::{Code, Error, Result, sqlstate};
 use sql_syntax::fold_case;
 use sql_syntax::json_rows::{ELEMENTS, JSON_ROWS, JsonRows};
+use sql_syntax::qualified::unexpanded_row;
 use sql_syntax::set_functions::UNNEST;
 use sql_syntax::types::{array_type, column_type};
 use sql_syntax::whole_rows::{ARRAY_TO_JSON, JSON_LINE_BREAK, ROW_TO_JSON, takes_row_as_json, takes_row_as_text};
@@ -27,7 +28,7 @@ impl Resolver<'_> {
             Expr::Nested(inner) => self.row_named(inner),
             Expr::QualifiedWildcard(name, _) => Some(last_of(name)),
             Expr::Identifier(name) => Some(fold_case(name).text).filter(|name| self.is_row(name)),
-            _ => None,
+            other => unexpanded_row(other).map(last_of),
         }
     }
 
@@ -145,7 +146,8 @@ impl Resolver<'_> {
     /// Resolves an item of a select list, which may be a whole row.
     pub(super) fn resolve_selected(&mut self, expr: &mut Expr) -> Result<()> {
         let Some(table) = self.row_named(expr) else { return self.resolve_exprs(expr) };
-        let is_result = self.subquery_depth == 1;
+        // A view of the PostgreSQL port may return a row.
+        let is_result = self.subquery_depth == 1 || unexpanded_row(expr).is_some();
         *expr = self.whole_row(&table)?.into_record(is_result)?;
         Ok(())
     }

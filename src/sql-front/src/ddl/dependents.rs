@@ -48,6 +48,7 @@ pub(super) fn drop_unique_constraint(
 ///
 /// Errors: `InUse` if a dependent object needs CASCADE.
 pub(super) fn drop_primary_key(table: &Table, cascade: bool, schema: &dyn Schema) -> Result<SchemaChange> {
+    super::view_readers::check_needs_no_key(table, schema)?;
     let mut drops = Drops::new(table);
     drops.keys(&[], true, cascade, schema)?;
     Ok(drops.into_change(schema))

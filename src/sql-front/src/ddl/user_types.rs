@@ -15,7 +15,7 @@ use model::{Code, Error, Result, SchemaChange};
 use sql_cluster::Schema;
 use sql_syntax::types::user_type_name;
 use sql_syntax::walk;
-use sqlparser::ast::Expr;
+use sqlparser::ast::{DataType, Expr, TableFactor};
 
 /// Builds the schema change for an enum or a domain.
 ///
@@ -70,14 +70,25 @@ struct NoCastTo<'a> {
     relation: &'a str,
 }
 
-impl walk::ReadingVisitor for NoCastTo<'_> {
-    fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
-        match expr {
-            Expr::Cast { data_type, .. } if user_type_name(data_type).as_deref() == Some(self.name) => {
-                let message = format!("the definition of \"{}\" has a cast to type \"{}\"", self.relation, self.name);
-                Err(Error::new(Code::InUse, message).with_hint("drop the view, the constraint or the default first"))
-            }
-            _ => Ok(()),
+impl NoCastTo<'_> {
+    fn check(&self, target: &DataType) -> Result<()> {
+        if user_type_name(target).as_deref() != Some(self.name) {
+            return Ok(());
         }
+        let message = format!("the definition of \"{}\" has a cast to type \"{}\"", self.relation, self.name);
+        Err(Error::new(Code::InUse, message).with_hint("drop the view, the constraint or the default first"))
+    }
+}
+
+impl walk::ReadingVisitor for NoCastTo<'_> {
+    /// A column definition list casts the results of its function.
+    fn enter_table(&mut self, factor: &TableFactor) -> Result<()> {
+        let (TableFactor::Table { alias, .. } | TableFactor::Function { alias, .. }) = factor else { return Ok(()) };
+        let columns = alias.iter().flat_map(|alias| &alias.columns);
+        columns.filter_map(|column| column.data_type.as_ref()).try_for_each(|target| self.check(target))
+    }
+
+    fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+        if let Expr::Cast { data_type, .. } = expr { self.check(data_type) } else { Ok(()) }
     }
 }

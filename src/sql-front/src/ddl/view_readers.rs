@@ -1,9 +1,11 @@
 //! Lets views follow the renames of what they read, and hold only the columns that they read.
 //!
-//! The engine's name resolution answers both questions, once the table has a list of column aliases. To rename `a` to
-//! `b`, `SELECT t.a FROM t AS t (a)` is resolved in the new schema, which gives `SELECT t.b AS a FROM t`. A view reads
-//! `a` if it cannot be resolved with another alias in that place.
+//! `qualified_views` answers both questions for the views of the binder. For the others the engine's name resolution
+//! does, once the table has a list of column aliases. To rename `a` to `b`, `SELECT t.a FROM t AS t (a)` is resolved in
+//! the new schema, which gives `SELECT t.b AS a FROM t`. A view reads `a` if it cannot be resolved with another alias in
+//! that place.
 
+use super::qualified_views::{ChangedColumn, ColumnUse, Findings, follow_column};
 use crate::expand::views::{parse_view_query, walk_tables};
 use crate::queries::QueryEngine;
 use model::view_readers::{ReadersChange, ViewQuery};
@@ -24,7 +26,7 @@ const UNREACHABLE_NAME: &str = "\0";
 #[derive(Clone, Copy)]
 enum Effect<'c> {
     Renames { to: &'c str },
-    RenamesColumn(&'c str),
+    RenamesColumn { from: &'c str, to: &'c str },
     DropsColumn(&'c str),
     ConvertsColumn(&'c str),
 }
@@ -35,7 +37,7 @@ impl<'c> Effect<'c> {
             SchemaChange::RenameView { to, .. } => Some(Self::Renames { to }),
             SchemaChange::AlterTable { alteration, .. } => match alteration {
                 Alteration::RenameTable { to } => Some(Self::Renames { to }),
-                Alteration::RenameColumn { from, .. } => Some(Self::RenamesColumn(from)),
+                Alteration::RenameColumn { from, to, .. } => Some(Self::RenamesColumn { from, to }),
                 Alteration::DropColumn { column } => Some(Self::DropsColumn(column)),
                 Alteration::Convert { column, .. } => Some(Self::ConvertsColumn(column)),
                 _ => None,
@@ -98,15 +100,35 @@ pub(crate) fn is_outdated(change: &SchemaChange, cluster: &dyn Cluster) -> bool 
 
 /// Returns the changes that drop views with all that read them, and the names of both.
 pub(super) fn drop_views<'v>(names: Vec<&'v String>, all: &'v [Arc<View>]) -> (Vec<SchemaChange>, Vec<&'v String>) {
-    let (mut readers, mut left) = (BTreeSet::new(), names.clone());
-    while let Some(read) = left.pop() {
-        let reading = all.iter().filter(|view| view.uses.contains(read)).map(|view| &view.name);
-        left.extend(reading.filter(|name| readers.insert(*name)));
-    }
+    let readers = all_readers(names.clone(), all);
     // A view that reads another one of them is dropped with that.
     let roots = names.iter().filter(|name| !readers.contains(*name));
     let changes = roots.map(|name| SchemaChange::DropView { view: String::clone(name), cascade: true }).collect();
     (changes, names.into_iter().chain(readers).collect())
+}
+
+/// The names of the views that read any of these relations, directly or through other views.
+fn all_readers<'v>(mut left: Vec<&'v String>, all: &'v [Arc<View>]) -> BTreeSet<&'v String> {
+    let mut readers = BTreeSet::new();
+    while let Some(read) = left.pop() {
+        let reading = all.iter().filter(|view| view.uses.contains(read)).map(|view| &view.name);
+        left.extend(reading.filter(|name| readers.insert(*name)));
+    }
+    readers
+}
+
+/// Errors: `InUse` if a view groups whole rows of the table. Only the primary key can make that valid.
+pub(super) fn check_needs_no_key(table: &Table, schema: &dyn Schema) -> Result<()> {
+    for view in schema.views().iter().filter(|view| view.is_qualified() && view.uses.contains(&table.name)) {
+        let any =
+            ChangedColumn { table: &table.name, name: UNREACHABLE_NAME, new_name: UNREACHABLE_NAME, functions: &[] };
+        if let Findings { reads_row: true, has_group_by: true, .. } = follow_column(&mut *parse_view_query(view)?, any)?
+        {
+            let message = format!("view \"{}\" groups the rows of \"{}\" by their primary key", view.name, table.name);
+            return Err(Error::new(Code::InUse, message).with_hint("drop the view first and recreate it afterwards"));
+        }
+    }
+    Ok(())
 }
 
 /// The parts of a stored query that name resolution cannot see through.
@@ -189,7 +211,11 @@ impl Readers<'_> {
         let error = match effect {
             Effect::DropsColumn(column) if self.reads(view, column)? => {
                 // CASCADE must not drop a view that has the column only in its stored form.
-                let is_named = !contents.may_list_all_columns || view.columns.iter().any(|(_, own)| own == column);
+                let is_named = match view.is_qualified() {
+                    true => self.column_use(view, column, false)? == ColumnUse::Named,
+                    false => !contents.may_list_all_columns,
+                };
+                let is_named = is_named || view.columns.iter().any(|(_, own)| own == column);
                 let error = self.in_use_error(view, column, "dropped");
                 match (is_named, cascade) {
                     (true, true) => return Ok(true),
@@ -200,8 +226,8 @@ impl Readers<'_> {
             Effect::ConvertsColumn(column) if self.reads(view, column)? => {
                 self.in_use_error(view, column, "converted").with_sqlstate(sqlstate::FEATURE_NOT_SUPPORTED)
             }
-            Effect::RenamesColumn(column) if contents.has_json_key(column) && self.reads(view, column)? => {
-                self.in_use_error(view, column, "renamed")
+            Effect::RenamesColumn { from, .. } if self.cannot_follow_rename(view, &contents, from)? => {
+                self.in_use_error(view, from, "renamed")
             }
             Effect::Renames { .. } if contents.may_name(own_name) && view.text.to_lowercase().contains("regclass") => {
                 let message = format!("\"{own_name}\" cannot be renamed: view \"{}\" names it in a string", view.name);
@@ -220,11 +246,61 @@ impl Readers<'_> {
         )
     }
 
+    /// Returns the query of a qualified view with another name for a column, and its uses of that column.
+    fn renamed(&self, view: &View, name: &str, new_name: &str) -> Result<(Box<Query>, Findings)> {
+        let called: Vec<_> = view.calls.iter().filter_map(|name| self.schema.routine(name)).collect();
+        let returns_row = |name: &&str| {
+            called.iter().filter(|it| it.sql_name() == *name).all(|it| it.row_type_table() == Some(self.relation))
+        };
+        let functions: Vec<_> = called.iter().map(|it| it.sql_name()).filter(returns_row).map(str::to_owned).collect();
+        let column = ChangedColumn { table: self.relation, name, new_name, functions: &functions };
+        let mut query = parse_view_query(view)?;
+        follow_column(&mut query, column).map(|found| (query, found))
+    }
+
+    /// `moves_others`: the change may also give the later columns other positions.
+    fn column_use(&self, view: &View, column: &str, moves_others: bool) -> Result<ColumnUse> {
+        let found = self.renamed(view, column, column)?.1;
+        let takes_field = |it: &Findings| it.reads_field || moves_others && it.counts_fields;
+        let has_rows = found.reads_row || self.calls_with_row_type(view);
+        Ok(match found.is_named {
+            _ if has_rows && (takes_field(&found) || self.any_reader(view, column, &takes_field)?) => ColumnUse::Hidden,
+            true => ColumnUse::Named,
+            false => ColumnUse::None,
+        })
+    }
+
+    /// Whether a view that gets rows from this one may use the column in some way.
+    fn any_reader(&self, view: &View, column: &str, uses_it: &dyn Fn(&Findings) -> bool) -> Result<bool> {
+        let all = self.schema.views();
+        let readers = all_readers(vec![&view.name], &all);
+        for reader in all.iter().filter(|it| readers.contains(&it.name)) {
+            if !reader.is_qualified() || uses_it(&self.renamed(reader, column, column)?.1) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn calls_with_row_type(&self, view: &View) -> bool {
+        let mut functions = view.calls.iter().filter_map(|name| self.schema.routine(name));
+        functions.any(|function| function.row_types().any(|table| table == self.relation))
+    }
+
+    fn cannot_follow_rename(&self, view: &View, contents: &Contents, column: &str) -> Result<bool> {
+        Ok(match view.is_qualified() {
+            true => self.column_use(view, column, false)? == ColumnUse::Hidden,
+            false => contents.has_json_key(column) && self.reads(view, column)?,
+        })
+    }
+
     fn reads(&self, view: &View, column: &str) -> Result<bool> {
         // The view names the columns of such a function by their positions.
-        let mut functions = view.calls.iter().filter_map(|name| self.schema.routine(name));
-        if functions.any(|function| function.row_types().any(|table| table == self.relation)) {
+        if self.calls_with_row_type(view) {
             return Ok(true);
+        }
+        if view.is_qualified() {
+            return Ok(self.column_use(view, column, true)? != ColumnUse::None);
         }
         let (mut query, _) = self.resolved(view)?;
         self.add_column_aliases(&mut query, Some(column))?;
@@ -242,7 +318,10 @@ impl Readers<'_> {
                 self.rename_relation(&mut query, to)?;
                 (query, view.columns.clone())
             }
-            Effect::RenamesColumn(_) => {
+            Effect::RenamesColumn { from, to } if view.is_qualified() => {
+                (self.renamed(view, from, to)?.0, view.columns.clone())
+            }
+            Effect::RenamesColumn { .. } => {
                 let (mut query, mut columns) = self.resolved(view)?;
                 self.add_column_aliases(&mut query, None)?;
                 self.resolve(&mut query, &mut columns, after)?;

@@ -6,9 +6,11 @@ use model::{Result, temporary};
 use pgcatalog::names::identifier;
 use sql_cluster::Schema;
 use sql_syntax::extension_calls::function_name_in_public_schema;
+use sql_syntax::fold_case;
+use sql_syntax::set_functions::EXPAND_ARRAY;
 use sql_syntax::types::{array_type, dimensions_and_element, user_type_name};
 use sql_syntax::walk::{self, RewritingVisitor};
-use sqlparser::ast::{DataType, Expr, Ident, ObjectName, TableFactor};
+use sqlparser::ast::{DataType, Expr, Ident, ObjectName, ObjectNamePart, TableFactor};
 
 #[derive(Clone, Copy)]
 pub struct NamePrinter<'a> {
@@ -59,6 +61,37 @@ impl NamePrinter<'_> {
     }
 }
 
+/// The parser removes this schema from its one function, but PostgreSQL needs it.
+pub fn spell_out_information_schema(tree: &mut impl walk::Tree) -> Result<()> {
+    walk::change(tree, &mut InformationSchema)
+}
+
+struct InformationSchema;
+
+impl InformationSchema {
+    fn spell(function: &mut ObjectName) {
+        if matches!(&function.0[..], [ObjectNamePart::Identifier(name)] if fold_case(name).text == EXPAND_ARRAY) {
+            function.0.insert(0, ObjectNamePart::Identifier(Ident::new("information_schema")));
+        }
+    }
+}
+
+impl RewritingVisitor for InformationSchema {
+    fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+        if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } = factor {
+            Self::spell(name);
+        }
+        Ok(())
+    }
+
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Expr::Function(call) = expr {
+            Self::spell(&mut call.name);
+        }
+        Ok(())
+    }
+}
+
 struct Speller<'a> {
     names: NamePrinter<'a>,
     has_found: bool,
@@ -72,6 +105,15 @@ impl Speller<'_> {
             self.has_found = true;
         }
     }
+
+    fn spell_type(&mut self, data_type: &mut DataType) {
+        let stored = user_type_name(data_type).filter(|it| self.names.schema.split_name(it).0 != PUBLIC_SCHEMA);
+        if let Some(stored) = stored {
+            let mut name = ObjectName(Vec::new());
+            self.spell(&mut name, &stored);
+            *data_type = array_type(DataType::Custom(name, Vec::new()), dimensions_and_element(data_type).0);
+        }
+    }
 }
 
 impl RewritingVisitor for Speller<'_> {
@@ -80,6 +122,10 @@ impl RewritingVisitor for Speller<'_> {
             && let Some((stored, _)) = function_name_in_public_schema(name)
         {
             self.spell(name, &stored);
+        }
+        if let TableFactor::Table { alias: Some(alias), .. } | TableFactor::Function { alias: Some(alias), .. } = factor
+        {
+            alias.columns.iter_mut().filter_map(|column| column.data_type.as_mut()).for_each(|it| self.spell_type(it));
         }
         Ok(())
     }
@@ -91,14 +137,7 @@ impl RewritingVisitor for Speller<'_> {
                     self.spell(&mut call.name, &stored);
                 }
             }
-            Expr::Cast { data_type, .. } => {
-                let stored = user_type_name(data_type).filter(|it| self.names.schema.split_name(it).0 != PUBLIC_SCHEMA);
-                if let Some(stored) = stored {
-                    let mut name = ObjectName(Vec::new());
-                    self.spell(&mut name, &stored);
-                    *data_type = array_type(DataType::Custom(name, Vec::new()), dimensions_and_element(data_type).0);
-                }
-            }
+            Expr::Cast { data_type, .. } => self.spell_type(data_type),
             _ => {}
         }
         Ok(())

@@ -2,7 +2,7 @@
 //! is stored.
 
 use super::expressions::Printer;
-use super::names::NamePrinter;
+use super::names::{NamePrinter, spell_out_information_schema};
 use crate::expand::views::{rewritten_text, standard_forms};
 use crate::names::Relation;
 use crate::parse::parse_stored;
@@ -27,7 +27,7 @@ pub fn print_stored(view: &View, names: NamePrinter<'_>) -> String {
         if qualifies_names {
             names.spell_out_schemas(query)?;
         }
-        standard_forms::restore(query)
+        if view.is_qualified() { spell_out_information_schema(query) } else { standard_forms::restore(query) }
     };
     let rewritten = rewritten_text(view, qualifies_names, finish).ok();
     let query = rewritten.as_deref().unwrap_or(&view.text);

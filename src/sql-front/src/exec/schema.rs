@@ -2,6 +2,7 @@
 
 use crate::ddl::constraints::drop_references;
 use crate::ddl::draft::DdlRecorder;
+use crate::ddl::new_view::define_view;
 use crate::ddl::routines::complete_definition;
 use crate::ddl::schema_change::{self, Context};
 use crate::ddl::warnings::warn;
@@ -10,7 +11,7 @@ use crate::exec::literals::Literals;
 use crate::exec::numbered_columns::adds_numbered_column;
 use crate::exec::triggers::{check_truncation_fires_none, is_truncation_with_triggers};
 use crate::exec::{Execution, StatementContext, may_be_stale_catalog};
-use crate::expand::{function_tables, nextval, views};
+use crate::expand::{nextval, views};
 use crate::names::NameResolver;
 use crate::parse::parse;
 use crate::rights;
@@ -33,6 +34,8 @@ impl Execution<'_> {
         let adapted =
             if self.cluster.schema().supports_jsonb() { None } else { Some(format_10::adapt_to_format_10(schema)?) };
         let schema = adapted.as_ref().unwrap_or(schema);
+        let filled = Box::pin(self.with_values_for_existing_rows(schema)).await?;
+        let schema = filled.as_ref().unwrap_or(schema);
         let deadline = match schema.timeout_ms {
             Some(timeout_ms) => Instant::now() + Duration::from_millis(timeout_ms),
             None => self.deadline,
@@ -239,11 +242,9 @@ impl Execution<'_> {
         let mut resolved = query.clone();
         let mut literals = Literals::new(&*self.executor.engine, &schema);
         literals.fix_in_view(&mut resolved)?;
-        function_tables::name_columns_for_view(&mut resolved, &*schema)?;
-        let found = self.executor.engine.resolve(&*schema, &mut resolved)?;
-        let view = views::define_view(name, columns, &resolved, found, &*schema)?;
+        let view = define_view(name, columns, &mut resolved, &*self.executor.engine, &*schema)?;
         let mut probe = views::with_limit_zero(&resolved)?;
-        if schema.uses_binder() {
+        if schema.uses_binder() && !view.is_qualified() {
             views::for_binder::restore_for_binder(&mut probe, &*schema)?;
         }
         views::expand(&mut probe, &*schema)?;

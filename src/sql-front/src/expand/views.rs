@@ -8,7 +8,6 @@ pub(crate) mod for_binder;
 pub(crate) mod standard_forms;
 
 use crate::expand::function::{self, ExpansionBudget};
-use crate::expand::{cast_calls, nextval, overloads};
 use crate::names::Relation;
 use crate::parse::old_rules::keep_meaning_of_view;
 use crate::parse::parse_stored_with;
@@ -16,15 +15,15 @@ use crate::parse::template::parse_query_template;
 use crate::statement::Statement;
 use model::schema::VIEW_DEPTH_MAX;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, View};
+use sql_cluster::Schema;
 use sql_cluster::rules::Rules;
-use sql_cluster::{Schema, SystemColumns};
 use sql_syntax::extension_calls::set_public_prefix;
 use sql_syntax::functions::is_callable_by_users;
 use sql_syntax::locks::reject_locks;
 use sql_syntax::parts::quoted;
 use sql_syntax::printing::to_sql;
 use sql_syntax::walk::{self, RewritingVisitor};
-use sql_syntax::{Name, PUBLIC_SCHEMA, SECURITY_BARRIER_ALIAS, fold_case};
+use sql_syntax::{PUBLIC_SCHEMA, SECURITY_BARRIER_ALIAS, fold_case};
 use sqlparser::ast::{Expr, ObjectNamePart, Query, SelectItem, SetExpr, TableAlias, TableFactor, With};
 use std::collections::BTreeSet;
 
@@ -237,10 +236,19 @@ pub(crate) fn with_security_barrier(mut inner: Box<Query>) -> Result<Box<Query>>
 /// Returns the query with LIMIT 0, for finding out its columns.
 pub(crate) fn with_limit_zero(query: &Query) -> Result<Box<Query>> {
     let mut probe = Box::new(query.clone());
+    remove_limits(&mut probe);
     probe.limit_clause = parse_query_template("SELECT 1 LIMIT 0")?.limit_clause;
-    // Keep FETCH with PERCENT, which the engine rejects, so that an unreadable view is not created.
-    probe.fetch = probe.fetch.take().filter(|fetch| fetch.percent);
     Ok(probe)
+}
+
+/// The clauses within parentheses count as those of the query around them, which cannot have a second LIMIT.
+fn remove_limits(query: &mut Query) {
+    query.limit_clause = None;
+    // Keep FETCH with PERCENT, which the engine rejects, so that an unreadable view is not created.
+    query.fetch.take_if(|fetch| !fetch.percent);
+    if let SetExpr::Query(inner) = &mut *query.body {
+        remove_limits(inner);
+    }
 }
 
 pub(crate) fn parse_view_query(view: &View) -> Result<Box<Query>> {
@@ -272,50 +280,4 @@ pub(crate) fn rewritten_text(
     }
     finish(&mut query)?;
     to_sql(query)
-}
-
-/// Builds a view definition from a query with resolved names. `found` has the internal and the user-visible name of
-/// each column.
-///
-/// Errors: `InvalidStatement` for unnamed columns and duplicate column names.
-pub(crate) fn define_view(
-    name: &Name,
-    columns: &[Name],
-    query: &Query,
-    found: Vec<(String, String)>,
-    schema: &dyn Schema,
-) -> Result<View> {
-    nextval::reject_temporary_sequences(query, &name.text)?;
-    let mut lowered = query.clone();
-    cast_calls::lower_all(&mut lowered, schema)?;
-    let query = &lowered;
-    let mut chosen = query.clone();
-    overloads::choose_in_statement(&mut chosen, &[], schema)?;
-    let calls = function::called_functions(&chosen, schema)?;
-    if columns.len() > found.len() {
-        let message = format!("the query has {} columns, but {} are named", found.len(), columns.len());
-        return Err(Error::new(Code::InvalidStatement, message));
-    }
-    let given = columns.iter().map(|name| Some(&name.text)).chain(std::iter::repeat(None));
-    let pair = |((inner, own), given): ((String, String), Option<&String>)| (inner, given.cloned().unwrap_or(own));
-    let pairs = found.into_iter().zip(given).map(pair).collect();
-    let mut relations = referenced_relations(query)?;
-    // The view names the columns of a function by their positions, so a table that defines them must keep them.
-    let in_from = calls.iter().filter(|called| called.in_from).filter_map(|called| schema.routine(&called.name));
-    relations.extend(in_from.filter_map(|function| function.row_type_table().map(str::to_owned)));
-    let is_sequence =
-        |name: &&String| matches!(schema.system_columns(PUBLIC_SCHEMA, name), Some(SystemColumns::Sequence));
-    if let Some(sequence) = relations.iter().find(is_sequence) {
-        let message = format!("a view that reads sequence \"{sequence}\" is not supported");
-        return Err(Error::new(Code::Unsupported, message).with_hint("read pg_sequences"));
-    }
-    let uses = relations.into_iter().filter(|name| schema.system_columns(PUBLIC_SCHEMA, name).is_none()).collect();
-    let calls = calls.into_iter().map(|called| called.name).collect();
-    let rules = Rules::of_definition(schema).recorded;
-    let view =
-        View { name: name.text.clone(), columns: pairs, text: to_sql(query.clone())?, uses, calls, rules, version: 0 };
-    view.validate()?;
-    // A view whose stored SQL does not parse could never be used.
-    parse_view_query(&view)?;
-    Ok(view)
 }

@@ -35,7 +35,9 @@ impl ViewReader {
         self.charge(view)?;
         let mut query = parse_view_query(view)?;
         keep_meaning_of_view(&mut query, view.rules, Rules::of_query(schema).recorded)?;
-        restore_for_binder(&mut query, schema)?;
+        if !view.is_qualified() {
+            restore_for_binder(&mut query, schema)?;
+        }
         keep_functions(&mut query, &|name| view.calls.iter().any(|called| called == name), schema)?;
         Ok(ViewDescription {
             name: view.name.clone(),

@@ -20,7 +20,7 @@ use crate::{PUBLIC_SCHEMA, fold_case, literal};
 use model::{Code, Error, Extension, Result, Value};
 use sqlparser::ast::{
     CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName,
-    ObjectNamePart,
+    ObjectNamePart, TableFactor,
 };
 
 pub const BYTES_OF_SEED: &str = "bytes_of_seed";
@@ -118,26 +118,17 @@ pub fn function_name_in_public_schema(name: &ObjectName) -> Option<(String, bool
     }
 }
 
-/// Writes or removes `public` before the functions that PostgreSQL has only in extensions. Returns whether there were
-/// any.
+/// Writes or removes `public` before users' types, and the functions that PostgreSQL has only in extensions. Returns
+/// whether there were any.
 pub fn set_public_prefix(tree: &mut impl walk::Tree, qualifies_names: bool) -> Result<bool> {
     struct Speller {
         qualifies_names: bool,
         has_found: bool,
     }
-    impl walk::RewritingVisitor for Speller {
-        fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-            if let Expr::Function(function) = expr
-                && let Some((name, _)) = function_name_in_public_schema(&function.name)
-                && (name == DIGEST || Extension::of_function(&name).is_some())
-            {
-                let parts = self.qualifies_names.then_some(PUBLIC_SCHEMA).into_iter().chain([name.as_str()]);
-                function.name = ObjectName::from(parts.map(Ident::new).collect::<Vec<_>>());
-                self.has_found = true;
-            }
-            if let Expr::Cast { data_type, .. } = expr
-                // A name with a period may be that of another schema, which the caller prints.
-                && let Some(name) = user_type_name(data_type).filter(|name| !name.contains('.'))
+    impl Speller {
+        fn spell_type(&mut self, data_type: &mut DataType) {
+            // A name with a period may be that of another schema, which the caller prints.
+            if let Some(name) = user_type_name(data_type).filter(|name| !name.contains('.'))
                 && !crate::jsonpath::is_jsonpath(data_type)
             {
                 let parts = self
@@ -148,6 +139,29 @@ pub fn set_public_prefix(tree: &mut impl walk::Tree, qualifies_names: bool) -> R
                 let name = ObjectName::from(parts.map(Ident::new).collect::<Vec<_>>());
                 *data_type = array_type(DataType::Custom(name, Vec::new()), dimensions_and_element(data_type).0);
                 self.has_found = true;
+            }
+        }
+    }
+    impl walk::RewritingVisitor for Speller {
+        fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+            if let TableFactor::Table { alias, .. } | TableFactor::Function { alias, .. } = factor {
+                let columns = alias.iter_mut().flat_map(|alias| &mut alias.columns);
+                columns.filter_map(|column| column.data_type.as_mut()).for_each(|it| self.spell_type(it));
+            }
+            Ok(())
+        }
+
+        fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            if let Expr::Function(function) = expr
+                && let Some((name, _)) = function_name_in_public_schema(&function.name)
+                && (name == DIGEST || Extension::of_function(&name).is_some())
+            {
+                let parts = self.qualifies_names.then_some(PUBLIC_SCHEMA).into_iter().chain([name.as_str()]);
+                function.name = ObjectName::from(parts.map(Ident::new).collect::<Vec<_>>());
+                self.has_found = true;
+            }
+            if let Expr::Cast { data_type, .. } = expr {
+                self.spell_type(data_type);
             }
             Ok(())
         }

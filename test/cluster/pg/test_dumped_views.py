@@ -8,18 +8,22 @@ import pytest
 from harness import pg
 
 SETUP = """
-CREATE SCHEMA shop;
-SET search_path = shop;
 CREATE TYPE mood AS ENUM ('sad', 'glad');
 CREATE TABLE t (id INT PRIMARY KEY, parent INT, j JSON, b JSONB, a INT[]);
 INSERT INTO t VALUES
     (1, NULL, '{"x": 1, "m": "sad"}', '{"k": [1, {"x": 2}]}', '{3,4}'), (2, 1, '{}', '{"k": []}', '{}'),
-    (3, 1, '{"x": 5}', '{"k": [{"x": 6}]}', '{5}'), (4, 2, NULL, NULL, NULL)
+    (3, 1, '{"x": 5}', '{"k": [{"x": 6}]}', '{5}'), (4, 2, NULL, NULL, NULL);
+CREATE FUNCTION twice(n INT) RETURNS INT LANGUAGE sql AS 'SELECT 2 * n';
+CREATE FUNCTION twice(s TEXT) RETURNS TEXT LANGUAGE sql AS 'SELECT s || s';
+CREATE FUNCTION upto(n INT) RETURNS TABLE (k INT) LANGUAGE sql AS 'SELECT generate_series(1, n)'
 """
 TREE = """WITH RECURSIVE r (id, parent) AS (SELECT id, parent FROM t WHERE parent IS NULL
     UNION ALL SELECT t.id, t.parent FROM t JOIN r ON t.parent = r.id)"""
 QUERIES = [
     "SELECT id, key, value FROM t, json_each(j)",
+    "SELECT twice, twice('a') AS s, upto.* FROM twice(1), upto(twice) WITH ORDINALITY",
+    "SELECT id, u.k, upto(2) AS selected FROM t LEFT JOIN LATERAL upto(id) u ON true",
+    "SELECT 'sad'::mood AS m, ARRAY['glad']::mood[] AS moods",
     "SELECT id, e.* FROM t, jsonb_each_text(b) WITH ORDINALITY e",
     "SELECT id, e.* FROM t LEFT JOIN jsonb_array_elements(b -> 'k') WITH ORDINALITY e ON true",
     "SELECT id, e.* FROM t, jsonb_path_query(b, '$.k[*]') WITH ORDINALITY e",
@@ -66,22 +70,24 @@ def run(*command, script=None):
     return done.stdout
 
 
-def load(address, script):
+def load(address, schema, script):
     """Replaces the schema with that of a script, and returns the rows of its views."""
-    run("psql", "-X", "-v", "ON_ERROR_STOP=1", address, script=f"DROP SCHEMA IF EXISTS shop CASCADE;\n{script}")
+    run("psql", "-X", "-v", "ON_ERROR_STOP=1", address, script=f"DROP SCHEMA IF EXISTS {schema} CASCADE;\n{script}")
     with psycopg.connect(address) as connection:
-        texts = (f"SELECT v::text FROM shop.v{number} v" for number in range(len(QUERIES)))
+        texts = (f"SELECT v::text FROM {schema}.v{number} v" for number in range(len(QUERIES)))
         return [sorted(connection.execute(text).fetchall()) for text in texts]
 
 
+@pytest.mark.parametrize("schema", ["shop", "public"])
 @pytest.mark.parametrize("source", ["picodata", "postgresql"])
-def test_both_servers_load_a_dump_of_views(addresses, source):
-    script = ";\n".join([SETUP, *(f"CREATE VIEW v{number} AS {query}" for number, query in enumerate(QUERIES))])
-    expected = load(addresses[source], script)
+def test_both_servers_load_a_dump_of_views(addresses, source, schema):
+    views = (f"CREATE VIEW v{number} AS {query}" for number, query in enumerate(QUERIES))
+    script = ";\n".join([f"CREATE SCHEMA IF NOT EXISTS {schema}; SET search_path = {schema}", SETUP, *views])
+    expected = load(addresses[source], schema, script)
     assert all(expected)
-    dump = run("pg_dump", "--no-owner", "--no-privileges", "--schema=shop", addresses[source])
+    dump = run("pg_dump", "--no-owner", "--no-privileges", f"--schema={schema}", addresses[source])
     for name, address in addresses.items():
-        assert load(address, dump) == expected, name
+        assert load(address, schema, dump) == expected, name
 
 
 def test_a_view_that_appends_a_string_to_bytes_equals_its_definition(addresses):

@@ -88,6 +88,22 @@ pub(crate) fn name_columns_for_view(query: &mut Query, schema: &dyn Schema) -> R
     walk::change(query, &mut ColumnNamer { schema })
 }
 
+/// Writes `public` before the users' functions in FROM, as the parser does in expressions. A later built-in function
+/// then cannot take a call over, and a dump needs no search path.
+pub(crate) fn qualify_calls_in_from(query: &mut Query, schema: &dyn Schema) -> Result<()> {
+    struct Qualifier<'a>(&'a dyn Schema);
+    impl RewritingVisitor for Qualifier<'_> {
+        fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+            let function = WrittenCall::of_table(factor, self.0).and_then(|mut call| call.functions.pop());
+            if let Some((function, table)) = function.zip(TableCall::of(factor)) {
+                *table.name = qualified_name(&function);
+            }
+            Ok(())
+        }
+    }
+    walk::change(query, &mut Qualifier(schema))
+}
+
 /// Also removes the marks of the chosen overloads, which SQL text cannot have.
 struct ColumnNamer<'a> {
     schema: &'a dyn Schema,

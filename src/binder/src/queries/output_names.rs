@@ -1,8 +1,10 @@
 //! The name of an output that has no alias. That of a column or a function outlasts casts and CASE around it.
 
+use crate::errors::unsupported;
 use crate::expressions::{trim_function, without_parentheses};
 use crate::relation::{Subquery, SubqueryKind};
 use crate::scope::folded;
+use model::Result;
 use scalar::{Expr, Operation, Type};
 use sql_syntax::types::{dimensions_and_element, user_type_name};
 use sqlparser::ast::{self, AccessExpr};
@@ -25,6 +27,31 @@ pub fn output_name(written: &ast::Expr, bound: &Expr, subqueries: &[Subquery]) -
         E::Case { .. } => "case".into(),
         _ => sql_syntax::UNNAMED_COLUMN.into(),
     })
+}
+
+/// The parser reads the literal `mood 'ok'` as a column with an alias, and a column often has the name of its enum.
+pub fn refuse_label_as_alias(item: &ast::SelectItem, bound: &Expr) -> Result<()> {
+    let ast::SelectItem::ExprWithAlias { expr, alias } = item else { return Ok(()) };
+    let Some(name) = last_name(expr).filter(|_| alias.quote_style == Some('\'')).map(folded) else { return Ok(()) };
+    let has_label = |node: &Expr| matches!(&node.ty, Type::Enum(it) if without_schema(&it.name) == name && it.labels.contains(&alias.value));
+    if bound.nodes().any(has_label) {
+        return Err(unsupported("a literal after the name of an enum").with_hint("write a cast, as in 'ok'::mood"));
+    }
+    Ok(())
+}
+
+/// The name with which an expression ends.
+fn last_name(written: &ast::Expr) -> Option<&ast::Ident> {
+    use ast::Expr as E;
+    match written {
+        E::Identifier(name) => Some(name),
+        E::BinaryOp { right: last, .. }
+        | E::UnaryOp { expr: last, .. }
+        | E::Between { high: last, .. }
+        | E::IsDistinctFrom(_, last)
+        | E::IsNotDistinctFrom(_, last) => last_name(last),
+        _ => None,
+    }
 }
 
 fn type_name(ty: &Type) -> String {

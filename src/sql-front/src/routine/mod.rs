@@ -23,6 +23,7 @@ pub(super) mod triggers;
 pub(super) mod typed;
 pub(super) mod typed_tree;
 pub(super) mod values;
+mod varchar_operands;
 
 pub use binder_routines::DescribedRoutines;
 pub use script::{Script, ScriptStorage};

@@ -4,6 +4,7 @@
 //! All others stay plain literals, with which statements on keys are recognised. Without the binder, a BIGINT gets its
 //! CAST only in arithmetic, because the planner needs a literal in window frames and as some arguments of functions.
 
+use super::varchar_operands::VarcharOperands;
 use crate::dml::{SourceCasts, needs_typed_cast};
 use crate::expand::calls::arguments_in_from;
 use crate::expand::function::cast;
@@ -30,6 +31,9 @@ pub(crate) fn with_variable_casts(
         Statement::Explain { statement, .. } => &mut **statement,
         other => other,
     };
+    if schema.uses_binder() && types.iter().any(|ty| matches!(ty, ColumnType::Char { .. })) {
+        casts.varchar_operands = Some(VarcharOperands::of(inner, types, schema)?);
+    }
     if let Statement::Schema(change) = &mut *inner
         && let [SchemaAction::CreateTableAs { query, .. }] = &mut change.actions[..]
     {
@@ -144,6 +148,8 @@ enum Usage {
     Concatenation,
     /// A comparison with a literal that ends in a space, which a CHAR ignores.
     PaddedComparison,
+    /// Any other comparison with a value that may end in such a space.
+    StringComparison,
     /// `pg_typeof`, to which a quoted literal is `unknown`.
     TypeOf,
     Other,
@@ -151,6 +157,19 @@ enum Usage {
 
 fn is_padded(expr: &Expr) -> bool {
     matches!(literal::constant_value(expr), Some(Ok(Value::Text(text))) if text.ends_with(' '))
+}
+
+/// None for an expression that is no comparison.
+fn compared_operands(expr: &Expr) -> Option<Vec<&Expr>> {
+    use BinaryOperator as B;
+    match expr {
+        Expr::BinaryOp { left, op: B::Eq | B::NotEq | B::Lt | B::LtEq | B::Gt | B::GtEq, right }
+        | Expr::IsDistinctFrom(left, right)
+        | Expr::IsNotDistinctFrom(left, right) => Some(vec![left, right]),
+        Expr::Between { expr, low, high, .. } => Some(vec![expr, low, high]),
+        Expr::InList { expr, list, .. } => Some(list.iter().chain([&**expr]).collect()),
+        _ => None,
+    }
 }
 
 fn is_type_of(call: &Function) -> bool {
@@ -165,11 +184,19 @@ struct Casts<'a> {
     /// For each enclosing query, its LIMIT if that is set aside during the walk.
     limits: Vec<Option<LimitClause>>,
     uses_binder: bool,
+    /// None unless the binder gets a CHAR variable.
+    varchar_operands: Option<VarcharOperands<'a>>,
 }
 
 impl<'a> Casts<'a> {
     fn new(types: &'a [ColumnType], values: &'a [Value], usages: Vec<Usage>, schema: &dyn Schema) -> Self {
-        Self { types, values, usages, limits: Vec::new(), uses_binder: schema.uses_binder() }
+        Self { types, values, usages, limits: Vec::new(), uses_binder: schema.uses_binder(), varchar_operands: None }
+    }
+
+    fn usage_in_comparison(&self, operands: &[&Expr]) -> Usage {
+        let may_be_varchar = |operand| self.varchar_operands.as_ref().is_some_and(|it| it.may_include(operand));
+        let may_be_padded = operands.iter().any(|operand| is_padded(operand) || may_be_varchar(operand));
+        if self.uses_binder && may_be_padded { Usage::StringComparison } else { Usage::Comparison }
     }
 }
 
@@ -213,18 +240,13 @@ impl RewritingVisitor for Casts<'_> {
                 Usage::PaddedComparison
             }
             Expr::InList { list, .. } if list.iter().any(is_padded) => Usage::PaddedComparison,
-            Expr::BinaryOp { op: B::Eq | B::NotEq | B::Lt | B::LtEq | B::Gt | B::GtEq, .. }
-            | Expr::IsDistinctFrom(..)
-            | Expr::IsNotDistinctFrom(..)
-            | Expr::Between { .. }
-            | Expr::InList { .. } => Usage::Comparison,
             Expr::BinaryOp { op: B::Plus | B::Minus | B::Multiply | B::Divide | B::Modulo, .. }
             | Expr::BinaryOp { op: B::PGBitwiseShiftLeft | B::PGBitwiseShiftRight, .. }
             | Expr::UnaryOp { .. } => Usage::Arithmetic,
             Expr::BinaryOp { op: B::StringConcat, .. } if self.uses_binder => Usage::Concatenation,
             Expr::Function(call) if call.name.0.len() > 1 => Usage::Argument,
             Expr::Function(call) if self.uses_binder && is_type_of(call) => Usage::TypeOf,
-            _ => Usage::Other,
+            _ => compared_operands(expr).map_or(Usage::Other, |operands| self.usage_in_comparison(&operands)),
         };
         self.usages.push(place);
         Ok(())
@@ -237,7 +259,10 @@ impl RewritingVisitor for Casts<'_> {
         else {
             return Ok(());
         };
-        let place = self.usages.last().copied();
+        let place = match self.usages.last().copied() {
+            Some(Usage::StringComparison) if !matches!(ty, ColumnType::Char { .. }) => Some(Usage::Comparison),
+            other => other,
+        };
         let is_lost = match ty {
             _ if place == Some(Usage::TypeOf) => true,
             ColumnType::SmallInt | ColumnType::BigInt | ColumnType::Unsigned if place == Some(Usage::Argument) => true,

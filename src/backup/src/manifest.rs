@@ -151,5 +151,5 @@ fn damaged_error(reason: &str) -> Error {
 }
 
 fn sha256_hex(bytes: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(bytes))
+    model::text::hex(&Sha256::digest(bytes))
 }

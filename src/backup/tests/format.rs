@@ -38,7 +38,7 @@ const MISMATCH: &str = "is damaged: manifest.json does not match manifest.sha256
 const WRONG_FIELD: &str = "is damaged: a field of manifest.json is missing or has the wrong type";
 
 fn checksum_of(bytes: &[u8]) -> FileChecksum {
-    FileChecksum { bytes: bytes.len() as u64, sha256: format!("{:x}", Sha256::digest(bytes)) }
+    FileChecksum { bytes: bytes.len() as u64, sha256: model::text::hex(&Sha256::digest(bytes)) }
 }
 
 fn stored_manifest() -> Manifest {

@@ -254,10 +254,10 @@ fn by_shape(candidates: &[Candidate], is_first_row: bool) -> Option<(&Candidate,
         // Years can be the names of columns, but hardly of the first one.
         Some(first).filter(|first| !has_data_at(first, 0))
     } else if !has_data(&best.rows[at]) && best.rows.get(at + 1).is_some_and(has_data) {
-        Some(&best.rows[at]).filter(|_| is_below_titles(&best.rows[comments..], at - comments))
+        is_below_titles(&best.rows[comments..], at - comments).then_some(&best.rows[at])
     } else {
         let at = best.rows[..at].iter().position(|row| is_wide(row) && has_names(row) && !is_comment(row))?;
-        Some(&best.rows[at]).filter(|_| at == 0 || is_below_titles(&best.rows, at))
+        (at == 0 || is_below_titles(&best.rows, at)).then_some(&best.rows[at])
     };
     header.map(|header| (best, header.line))
 }

@@ -11,6 +11,17 @@ use crate::value::Value;
 /// The maximum number of characters that an error message quotes.
 const SHOWN_MAX: usize = 60;
 
+/// Formats each byte as two hexadecimal digits.
+pub fn hex(bytes: &[u8]) -> String {
+    let mut out = String::with_capacity(bytes.len() * 2);
+    for part in bytes.chunks(4 << 10) {
+        crate::budget::checkpoint();
+        let digits = part.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+        out.extend(digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])));
+    }
+    out
+}
+
 /// Parses a string as a value of type `ty`, as PostgreSQL parses a quoted literal of that type.
 ///
 /// Errors: `WrongType` if the string is not such a value, `ValueOutOfRange` if the value does not fit the type.
@@ -155,7 +166,7 @@ pub fn escaped_bytes(text: &str) -> Result<Vec<u8>> {
     let nibbles: Option<Vec<u8>> =
         digits.chars().filter(|c| !c.is_ascii_whitespace()).map(|c| c.to_digit(16).map(|n| n as u8)).collect();
     match nibbles.filter(|nibbles| nibbles.len() % 2 == 0) {
-        Some(nibbles) => Ok(nibbles.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect()),
+        Some(nibbles) => Ok(nibbles.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect()),
         None => Err(invalid_input(text, ColumnType::Varbinary)),
     }
 }

@@ -337,9 +337,9 @@ pub fn parse_uuid(text: &str) -> Result<[u8; 16]> {
     if digits.len() != 32 {
         return Err(bad());
     }
-    for (byte, pair) in uuid.iter_mut().zip(digits.chunks_exact(2)) {
+    for (byte, &[high, low]) in uuid.iter_mut().zip(digits.as_chunks().0) {
         let digit = |b: u8| char::from(b).to_digit(16).ok_or_else(bad);
-        *byte = (digit(pair[0])? << 4 | digit(pair[1])?) as u8;
+        *byte = (digit(high)? << 4 | digit(low)?) as u8;
     }
     Ok(uuid)
 }

@@ -1,21 +1,11 @@
 //! The formats `hex`, `base64` and `escape`, which write bytes as text. A decoder returns None for invalid text.
 
+pub use model::text::hex;
 use std::fmt::Write;
 
 /// The length of a line of base64.
 pub(crate) const LINE: usize = 76;
 pub(crate) const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
-/// Formats each byte as two hexadecimal digits.
-pub fn hex(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len() * 2);
-    for part in bytes.chunks(4 << 10) {
-        model::budget::checkpoint();
-        let digits = part.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-        out.extend(digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])));
-    }
-    out
-}
 
 pub fn base64(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4 + bytes.len() / 57);
@@ -53,7 +43,7 @@ pub fn from_base64(text: &str) -> Option<Vec<u8>> {
 pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     let nibbles: Option<Vec<u8>> = text.chars().map(|c| c.to_digit(16).map(|nibble| nibble as u8)).collect();
     let nibbles = nibbles.filter(|nibbles| nibbles.len().is_multiple_of(2))?;
-    Some(nibbles.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect())
+    Some(nibbles.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect())
 }
 
 /// Formats bytes in the `escape` encoding: zero and non-ASCII bytes become octal numbers.

@@ -246,7 +246,7 @@ impl ReadingVisitor for Normalizer<'_> {
         self.concatenates |= matches!(expr, Expr::BinaryOp { op: Op::StringConcat, .. });
         let column = match expr {
             _ if self.node_count > NODES_MAX => None,
-            Expr::Identifier(name) => Some(name).filter(|_| self.alias.is_none()),
+            Expr::Identifier(name) => self.alias.is_none().then_some(name),
             Expr::CompoundIdentifier(parts) => match &parts[..] {
                 [table, name] if self.alias.is_none_or(|alias| fold_case(table).text == alias) => Some(name),
                 _ => None,

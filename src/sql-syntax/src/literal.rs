@@ -76,7 +76,7 @@ fn number(digits: &str) -> Result<Value> {
 pub(super) fn hex(digits: &str) -> Option<Vec<u8>> {
     let nibbles: Option<Vec<u8>> = digits.chars().map(|c| c.to_digit(16).map(|n| n as u8)).collect();
     let nibbles = nibbles.filter(|n| n.len() % 2 == 0)?;
-    Some(nibbles.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect())
+    Some(nibbles.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect())
 }
 
 /// A parameter's value as an expression of the same type.

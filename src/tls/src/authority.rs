@@ -87,7 +87,7 @@ impl Authority {
 
 /// The name follows from the key, so the key is enough to issue more certificates, and two authorities never share it.
 fn authority_name(key: &KeyPair) -> String {
-    format!("picodata CA {:.16}", format!("{:x}", Sha256::digest(key.public_key_raw())))
+    format!("picodata CA {:.16}", model::text::hex(&Sha256::digest(key.public_key_raw())))
 }
 
 fn authority_params(key: &KeyPair) -> CertificateParams {

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use model::{Code, Error, PasswordVerifier, Result};
 use sha1::Sha1;
 use sha2::{Digest, Sha256};
@@ -104,7 +104,6 @@ fn sasl_prepared(password: &str) -> Option<String> {
 
 /// Returns Tarantool's password hash: `base64(sha1(sha1(password)))`.
 pub fn chap_sha1(password: impl AsRef<[u8]>) -> String {
-    use sha1::Digest;
     BASE64_STANDARD.encode(Sha1::digest(Sha1::digest(password)))
 }
 

@@ -30,7 +30,7 @@ impl<'a> Encoder<'a> {
         let mut add = |byte: u8| is_special[usize::from(byte)] = true;
         match options.is_csv() {
             true => [options.quote, b'\n', b'\r'].into_iter().for_each(&mut add),
-            false => CONTROL_CHARACTERS.iter().map(|(byte, _)| *byte).chain([b'\\']).for_each(&mut add),
+            false => CONTROL_CHARACTERS.iter().map(|(byte, _)| *byte).chain(*b"\\").for_each(&mut add),
         }
         add(options.delimiter);
         let forces_quote = options.force_quote.selected_columns(&names)?;

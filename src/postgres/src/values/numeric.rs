@@ -87,7 +87,7 @@ pub(super) fn read_binary(mut bytes: &[u8]) -> Result<Value> {
     if let Some(special) = SPECIAL_SIGNS.iter().position(|it| *it == sign) {
         return Ok(Value::Text(SPECIAL_NAMES[special].into()));
     }
-    let digits = || bytes.chunks_exact(2).map(|pair| u128::from(u16::from_be_bytes([pair[0], pair[1]])));
+    let digits = || bytes.as_chunks().0.iter().map(|pair| u128::from(u16::from_be_bytes(*pair)));
     let is_valid = matches!(sign, POSITIVE | NEGATIVE) && bytes.len() == 2 * usize::from(count);
     if !is_valid || u32::from(scale) > SCALE_MAX || digits().any(|digit| digit >= BASE) {
         return Err(invalid_binary(Type::NUMERIC));

@@ -222,7 +222,7 @@ impl World {
             self.invariants.copies.check_after_op(op, state)?;
         }
         let Some((term, origin)) = proposal else { return Ok(()) };
-        let index = Some(position.index).filter(|_| term == position.term && applied.is_some());
+        let index = (term == position.term && applied.is_some()).then_some(position.index);
         self.finish_proposal(number, origin, index)
     }
 

@@ -238,7 +238,7 @@ impl Lowering<'_> {
         let mut parts = self.in_sequence(branches.chain(case.else_expr.as_deref()), scope)?;
         parts.extend(case.else_expr.is_none().then_some(Expr::NULL));
         self.charge(tested.as_ref().map_or(0, |tested| tested.size_bytes() * case.when_then_expr.len()))?;
-        for (branch, tested) in parts.chunks_exact_mut(2).zip(tested.iter().cycle()) {
+        for (branch, tested) in parts.as_chunks_mut::<2>().0.iter_mut().zip(tested.iter().cycle()) {
             let when = std::mem::replace(&mut branch[0], Expr::NULL).for_comparison();
             branch[0] = Expr::Compare(Comparison::Equal, tested.clone(), Box::new(when));
         }

@@ -116,8 +116,8 @@ impl Printer<'_> {
             }
             Expr::Cast { expr, data_type, .. } => {
                 let (ty, modifier) = Type::of_spelling(column_type(data_type).ok()?, spelling(data_type));
-                Some(self.converted(inner(expr)?, ty))
-                    .filter(|_| modifier < 0 && !ty.is_array() && !matches!(ty, Type::INTERVAL | Type::BIT))
+                let converted = self.converted(inner(expr)?, ty);
+                (modifier < 0 && !ty.is_array() && !matches!(ty, Type::INTERVAL | Type::BIT)).then_some(converted)
             }
             Expr::Function(call) => self.call(call, &inner),
             _ => None,

@@ -81,7 +81,7 @@ impl DmlExecution<'_> {
         query: impl FnOnce() -> Option<Box<Query>>,
         targets: &TargetTypes,
     ) -> Option<Assignments> {
-        let schema = Some(self.cluster.schema()).filter(|_| self.executor != ExecutorChoice::DataFusion)?;
+        let schema = (self.executor != ExecutorChoice::DataFusion).then(|| self.cluster.schema())?;
         let path = (!schema.has_plain_names()).then(|| schema.search_path());
         key += &format!("\0{path:?}");
         schema.dialect().inspect(|dialect| dialect.write_key(&mut key));

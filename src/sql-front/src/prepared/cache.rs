@@ -38,7 +38,7 @@ pub(super) struct Backoff {
 impl Backoff {
     /// Whether this execution should be skipped.
     pub fn skips(&self) -> bool {
-        self.skips_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+        self.skips_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 
     pub fn on_failure(&self) {

@@ -12,6 +12,7 @@ use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use model::value::parse_uuid;
 use model::{Code, ColumnType, Error, Value, sqlstate};
+use sha2::Digest;
 use sql_syntax::extension_calls::{BYTES_OF_SEED, KEYED_DIGEST, PLAIN_DIGEST, UUID_OF_NAME, UUID_OF_TIME};
 use std::sync::Arc;
 
@@ -63,27 +64,23 @@ struct Algorithm {
     block_bytes: usize,
 }
 
-/// The crates have different versions of the trait `Digest`, so this cannot be a generic function.
-macro_rules! algorithm {
-    ($krate:ident :: $hasher:ident, $block_bytes:expr) => {
-        Algorithm {
-            hash: |first, second| {
-                use $krate::Digest;
-                $krate::$hasher::new().chain_update(first).chain_update(second).finalize().to_vec()
-            },
-            block_bytes: $block_bytes,
+impl Algorithm {
+    const fn of<D: Digest>(block_bytes: usize) -> Self {
+        Self {
+            hash: |first, second| D::new().chain_update(first).chain_update(second).finalize().to_vec(),
+            block_bytes,
         }
-    };
+    }
 }
 
-const SHA256: Algorithm = algorithm!(sha2::Sha256, 64);
+const SHA256: Algorithm = Algorithm::of::<sha2::Sha256>(64);
 const ALGORITHMS: [(&str, Algorithm); 6] = [
-    ("md5", algorithm!(md5::Md5, 64)),
-    ("sha1", algorithm!(sha1::Sha1, 64)),
-    ("sha224", algorithm!(sha2::Sha224, 64)),
+    ("md5", Algorithm::of::<md5::Md5>(64)),
+    ("sha1", Algorithm::of::<sha1::Sha1>(64)),
+    ("sha224", Algorithm::of::<sha2::Sha224>(64)),
     ("sha256", SHA256),
-    ("sha384", algorithm!(sha2::Sha384, 128)),
-    ("sha512", algorithm!(sha2::Sha512, 128)),
+    ("sha384", Algorithm::of::<sha2::Sha384>(128)),
+    ("sha512", Algorithm::of::<sha2::Sha512>(128)),
 ];
 
 impl Algorithm {

@@ -103,7 +103,7 @@ impl MemoryPool for QueryPool {
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> DfResult<()> {
-        let grown = self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |bytes| {
+        let grown = self.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, |bytes| {
             bytes.checked_add(additional).filter(|bytes| *bytes <= self.bytes_max)
         });
         if grown.is_err() {

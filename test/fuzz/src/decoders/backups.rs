@@ -12,7 +12,7 @@ pub fn run(data: &[u8]) {
         assert_eq!(header.encode(), *bytes);
     }
     // Without a matching digest no input would reach the parser.
-    let digest = format!("{:x}", Sha256::digest(data));
+    let digest = model::text::hex(&Sha256::digest(data));
     if let Ok(manifest) = Manifest::decode(data, digest.as_bytes()) {
         let provenance = Provenance { cluster_id: "c".into(), cluster_format: 10, release: "1".into() };
         let encoded = manifest.encode(&provenance).expect("a manifest can be written");

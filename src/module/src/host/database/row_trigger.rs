@@ -108,7 +108,7 @@ impl Trigger {
 
     /// Takes the trigger out of its lists, if it is in any. Tarantool does that itself when it drops a space.
     fn unlink(&self, run_at: usize) {
-        for node in self.words[..run_at].chunks_exact(2) {
+        for node in self.words[..run_at].as_chunks::<2>().0 {
             let own = node[0].as_ptr() as usize;
             let (previous, next) = (node[0].replace(own), node[1].replace(own));
             // SAFETY: the neighbours are nodes of the same list, or this node itself.

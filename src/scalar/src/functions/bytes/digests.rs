@@ -4,7 +4,7 @@ use crate::byte_formats::hex;
 use crate::call::body;
 use crate::hash::hash;
 use crate::table::Table;
-use sha2::{Sha224, Sha256, Sha384, Sha512};
+use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
 pub(super) fn register(table: &mut Table) {
     table.function("md5(text) -> text", body!(|text: &str| md5(text.as_bytes())));
@@ -21,9 +21,9 @@ pub(super) fn register(table: &mut Table) {
 }
 
 fn md5(bytes: &[u8]) -> String {
-    hex(&<md5::Md5 as md5::Digest>::digest(bytes))
+    hex(&md5::Md5::digest(bytes))
 }
 
-fn sha<D: sha2::Digest>(bytes: &[u8]) -> Vec<u8> {
+fn sha<D: Digest>(bytes: &[u8]) -> Vec<u8> {
     D::digest(bytes).to_vec()
 }

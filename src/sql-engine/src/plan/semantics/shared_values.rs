@@ -261,7 +261,7 @@ impl Binder {
 
     /// Substitutes a function call's arguments into its body. `passed` alternates argument ids and values.
     fn bind_call(&mut self, mut body: Expr, passed: &[Expr], inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
-        for pair in passed.chunks_exact(2) {
+        for pair in passed.as_chunks::<2>().0 {
             let is_meant =
                 |part: &Expr| arguments_of(part, ARGUMENT_FUNCTION).is_some_and(|args| args.get(1) == pair.first());
             let value = self.bind_expr(pair[1].clone(), inputs)?;

@@ -65,7 +65,7 @@ impl SpillFolder {
             return Err(disk_full_error());
         }
         let within_limit = |total: u64| Some(total + bytes).filter(|total| *total <= self.bytes_max);
-        self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, within_limit).map(drop).map_err(|_| {
+        self.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, within_limit).map(drop).map_err(|_| {
             let message = format!("the temporary files of queries exceed their limit of {} bytes", self.bytes_max);
             Error::new(Code::LimitExceeded, message)
                 .with_hint("sort, group or join fewer rows, or raise the instance's option sql_spill_max")

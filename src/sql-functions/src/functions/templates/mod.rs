@@ -173,7 +173,7 @@ fn to_char(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         let shown = shown.format(template).map_err(to_datafusion_error)?;
         texts.reserve(shown.len())?;
         // An empty template gives NULL, as in PostgreSQL.
-        texts.builder.append_option(Some(shown).filter(|_| !template.is_empty()));
+        texts.builder.append_option((!template.is_empty()).then_some(shown));
         Ok(())
     })
 }

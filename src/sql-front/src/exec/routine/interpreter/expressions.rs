@@ -198,7 +198,7 @@ impl Interpreter<'_> {
         }
         // It runs as a statement, so that its privileges are checked.
         let (query, id) = formula.cached_query();
-        let id = Some(*id).filter(|_| !self.has_transition_tables());
+        let id = (!self.has_transition_tables()).then_some(*id);
         Ok(Box::pin(self.only_row(query, id, inputs)).await?.field(0))
     }
 

@@ -67,7 +67,7 @@ impl Memory {
         if missing > 0 {
             let reserve = |total: usize| Some(total + missing).filter(|total| *total <= INSTANCE_BYTES_MAX);
             INSTANCE_BYTES
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve)
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, reserve)
                 .map_err(|_| exceeded("the running routines of this instance take", INSTANCE_BYTES_MAX))?;
             self.reserved_bytes += missing;
         }

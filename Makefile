@@ -134,10 +134,10 @@ $(OLD_BUILDS)/%/build/picodata/core.so:
 	@git -C $(ROOT) cat-file -e $* || { echo "This clone lacks commit $*: run git fetch --unshallow."; exit 1; }
 	rm -rf $(OLD)
 	mkdir -p $(OLD)/target/release && cd $(ROOT) && git archive $* | tar x -C $(OLD)
-	@# Use the current profile, so that the old build reuses the compiled dependencies, which are nearly the same.
+	@# Use the current profile, so that the old build reuses the dependencies whose versions have not changed.
 	sed -i '/^\[profile.release\]/,/^\[profile.dev/{/^\[profile.dev/!d}' $(OLD)/Cargo.toml
 	sed -n '/^\[profile.release\]/,/^\[profile.quick/{/^\[profile.quick/!p}' $(ROOT)/Cargo.toml >> $(OLD)/Cargo.toml
-	cp -a $(RELEASE)/deps $(RELEASE)/build $(RELEASE)/.fingerprint $(OLD)/target/release/ || true
+	cp -a $(RELEASE)/build $(OLD)/target/release/ || true
 	CARGO_TARGET_DIR=$(OLD)/target $(MAKE) -C $(OLD) build
 	rm -r $(OLD)/target
 

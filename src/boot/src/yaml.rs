@@ -365,6 +365,17 @@ mod tests {
     }
 
     #[test]
+    fn invalid_yaml_that_earlier_releases_read_keeps_its_values() {
+        for (text, same) in [
+            ("a: [>=1.0, |b, {c: >d}]", "a: ['>=1.0', '|b', {c: '>d'}]"),
+            ("a: 'b\u{1b}c'\nd: \"\u{7f}\"\ne: \u{1}f", r#"{a: "b\ec", d: "\x7f", e: "\x01f"}"#),
+            ("- 'a\nb'", "[a b]"),
+        ] {
+            assert_eq!(packed(text), packed(same), "{text}");
+        }
+    }
+
+    #[test]
     fn lossy_input_is_refused_and_errors_do_not_quote_values() {
         let bomb: String = (1..9).map(|n| format!("k{n}: &k{n} [{}]\n", format!("*k{}, ", n - 1).repeat(9))).collect();
         for (text, words) in [

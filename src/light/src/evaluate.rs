@@ -4,7 +4,7 @@ use crate::expr::{Conversion, Function, NumberType, Operator};
 use crate::value::{compare, heap_bytes};
 use crate::{Abort, Budget, Expr, Outcome, Slot};
 use model::temporal::midnight;
-use model::{Code, Decimal, Error, Value};
+use model::{Code, Decimal, Error, Value, letter_case};
 use std::borrow::Cow;
 
 impl Expr {
@@ -155,22 +155,9 @@ fn like(text: &Value, pattern: &Value, ignores_case: bool, budget: &Budget) -> O
     }
     let matches = match ignores_case {
         false => model::program::is_like(text, pattern),
-        true => model::program::is_like(&case_folded(text), &case_folded(pattern)),
+        true => model::program::is_like(&letter_case::fold(text), &letter_case::fold(pattern)),
     };
     matches.map(Some).map_err(Abort::evaluation)
-}
-
-/// Applies Unicode's simple case folding, by which DataFusion compares characters in ILIKE.
-fn case_folded(text: &str) -> String {
-    fn single(mut chars: impl ExactSizeIterator<Item = char>) -> Option<char> {
-        if chars.len() == 1 { chars.next() } else { None }
-    }
-    let fold = |c: char| {
-        // Only Turkish treats the dotless i as a form of I.
-        let upper = single(c.to_uppercase()).filter(|_| c != 'ı').unwrap_or(c);
-        single(upper.to_lowercase()).unwrap_or(upper)
-    };
-    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(fold).collect() }
 }
 
 fn arithmetic(operator: Operator, ty: NumberType, left: &Value, right: &Value) -> Outcome<Value> {

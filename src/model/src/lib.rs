@@ -32,6 +32,7 @@ pub mod inet;
 pub mod interval;
 pub mod json;
 pub mod jsonb;
+pub mod letter_case;
 pub mod location;
 pub mod msgpack;
 pub mod namespace;

@@ -286,8 +286,8 @@ fn unary(step: &Step, value: Value) -> Result<Value> {
         (Step::Characters, Value::Text(text)) => Ok(Value::Integer(text.chars().count() as i64)),
         (Step::Octets, Value::Text(text)) => Ok(Value::Integer(text.len() as i64)),
         (Step::Octets | Step::Characters, Value::Bytes(bytes)) => Ok(Value::Integer(bytes.len() as i64)),
-        (Step::Lower, Value::Text(text)) => Ok(Value::Text(text.to_lowercase())),
-        (Step::Upper, Value::Text(text)) => Ok(Value::Text(text.to_uppercase())),
+        (Step::Lower, Value::Text(text)) => Ok(Value::Text(crate::letter_case::lower(&text))),
+        (Step::Upper, Value::Text(text)) => Ok(Value::Text(crate::letter_case::upper(&text))),
         (Step::Trim, Value::Text(text)) => Ok(Value::Text(text.trim_matches(' ').to_owned())),
         (_, value) => Err(wrong_operand(step, &value)),
     }

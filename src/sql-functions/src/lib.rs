@@ -7,9 +7,11 @@
 //! |---|---|
 //! | `functions` | SQL functions and conversions |
 //! | `limits` | limits on memory, sizes and depth |
+//! | `letter_case` | replaces DataFusion's cases of letters beyond ASCII |
 //! | `types`, `errors` | convert types and errors between DataFusion and picodata |
 
 pub mod errors;
 pub mod functions;
+mod letter_case;
 pub mod limits;
 pub mod types;

@@ -58,7 +58,7 @@ pub struct Name {
 
 /// A name as the catalog spells it: lower case, unless it was quoted.
 pub fn fold_case(ident: &ast::Ident) -> Name {
-    let text = if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() };
+    let text = if ident.quote_style.is_some() { ident.value.clone() } else { model::letter_case::lower(&ident.value) };
     Name { text, at: Position::of(ident.span.start) }
 }
 

@@ -98,7 +98,7 @@ const LAYERS: [Layers; 5] = [
             "columns",
         ],
     },
-    Layers { root: "src/sql-functions/src/", order: &["functions", "limits", "types", "errors"] },
+    Layers { root: "src/sql-functions/src/", order: &["functions", "limits", "letter_case", "types", "errors"] },
 ];
 
 pub fn check(source: &Source) -> Vec<Finding> {

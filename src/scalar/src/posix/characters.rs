@@ -1,5 +1,6 @@
 //! Sets and classes of characters, as a PostgreSQL database with the locale `C.UTF-8` has them.
 
+pub use model::letter_case::{lower_letter as lower, upper_letter as upper};
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
@@ -67,14 +68,6 @@ pub fn class_of_escape(letter: char) -> Option<Class> {
         'W' => |c| !is_word(c),
         _ => return None,
     })
-}
-
-pub fn lower(c: char) -> char {
-    c.to_lowercase().next().unwrap_or(c)
-}
-
-pub fn upper(c: char) -> char {
-    Some(c.to_uppercase()).filter(|all| all.len() == 1).and_then(|mut all| all.next()).unwrap_or(c)
 }
 
 #[derive(Default)]

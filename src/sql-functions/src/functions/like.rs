@@ -9,6 +9,7 @@ use datafusion::arrow::compute::kernels::comparison::{ilike, like};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, lit};
+use model::letter_case;
 use model::program::is_like_within_budget;
 use std::sync::{Arc, LazyLock};
 
@@ -80,21 +81,11 @@ fn run(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         }
         for (text, pattern) in texts.iter().zip(&patterns) {
             let result = text.zip(pattern).map(|(text, pattern)| match ignores_case {
-                true => is_like_within_budget(&fold_case(text), &fold_case(pattern)),
+                true => is_like_within_budget(&letter_case::fold(text), &letter_case::fold(pattern)),
                 false => is_like_within_budget(text, pattern),
             });
             results.append_option(result.transpose().map_err(to_datafusion_error)?);
         }
     }
     Ok(Arc::new(results.finish()))
-}
-
-/// Maps the cases of each letter to one character, as Arrow's regular expressions do. They keep the dotless i apart.
-fn fold_case(text: &str) -> String {
-    fn only(mut letters: impl ExactSizeIterator<Item = char>) -> Option<char> {
-        if letters.len() == 1 { letters.next() } else { None }
-    }
-    let upper = |letter: char| only(letter.to_uppercase()).filter(|_| letter != '\u{131}').unwrap_or(letter);
-    let letters = text.chars().inspect(|_| model::budget::checkpoint());
-    letters.map(|letter| only(upper(letter).to_lowercase()).unwrap_or(letter)).collect()
 }

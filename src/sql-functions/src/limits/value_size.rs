@@ -5,6 +5,7 @@
 //! allocating them, and rows are copied a few megabytes at a time.
 
 use crate::errors::to_datafusion_error;
+use crate::letter_case;
 use crate::limits::null_arrays::empty_null_arrays;
 use crate::limits::{budget_error, check_budget, function_memory, pairwise};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringViewBuilder, new_empty_array};
@@ -462,6 +463,9 @@ impl SizeLimitedFunction {
         }
         args.args.iter_mut().try_for_each(empty_null_arrays)?;
         if let Some(result) = pairwise::call_if_long(self.name(), &args)? {
+            return Ok(result);
+        }
+        if let Some(result) = letter_case::call_unless_ascii(self.name(), &args)? {
             return Ok(result);
         }
         let mut result = self.0.inner().invoke_with_args(args)?;

@@ -10,7 +10,7 @@ use crate::posix::characters;
 use crate::table::Table;
 use model::budget::Meter;
 use model::text::quoted;
-use model::{Code, Error, Result, sqlstate};
+use model::{Code, Error, Result, letter_case, sqlstate};
 use std::ops::Range;
 use unicode_normalization::UnicodeNormalization;
 
@@ -18,8 +18,8 @@ const HIGH_SURROGATES: Range<u32> = 0xd800..0xdc00;
 const LOW_SURROGATES: Range<u32> = 0xdc00..0xe000;
 
 pub(super) fn register(table: &mut Table) {
-    table.function("lower(text) -> text", body!(|text: &str| text.to_lowercase()));
-    table.function("upper(text) -> text", body!(|text: &str| text.to_uppercase()));
+    table.function("lower(text) -> text", body!(|text| letter_case::lower(text)));
+    table.function("upper(text) -> text", body!(|text| letter_case::upper(text)));
     table.syntax("fold_case(text) -> text", body!(|text| fold_case(text)));
     table.function("initcap(text) -> text", body!(|text| initcap(text)));
     table.function("ascii(text) -> int4", body!(|text: &str| text.chars().next().map_or(0, |first| first as i32)));

@@ -61,3 +61,11 @@ def test_a_char_variable_is_still_read_as_the_type_of_a_column(conn):
     body = "DECLARE x char(2) := '7'; BEGIN RETURN (SELECT name FROM numbered WHERE id = x); END"
     conn.execute(f"CREATE FUNCTION name_of_seven() RETURNS text LANGUAGE plpgsql AS $$ {body} $$")
     assert conn.execute("SELECT name_of_seven()").fetchall() == [("a",)]
+
+
+@pytest.mark.parametrize(
+    "condition", ["count(*) = x", "x = (SELECT 1)", "max(length(name)) IN (x, x)", "min(id) - 6 BETWEEN x AND count(*)"]
+)
+def test_a_char_variable_is_still_read_as_the_type_of_a_computed_value(conn, condition):
+    rows = "(VALUES (7, 'a'::varchar)) AS v (id, name)"
+    conn.execute(f"DO $$ DECLARE x char(2) := '1'; BEGIN ASSERT (SELECT {condition} FROM {rows}); END $$")

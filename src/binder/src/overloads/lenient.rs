@@ -149,6 +149,22 @@ fn among_entries(name: &str, is_operator: bool, arguments: &Arguments) -> Result
     if is_missing(&lenient) { strict } else { lenient }
 }
 
+fn is_comparison(name: &str) -> bool {
+    matches!(name, "=" | "<>" | "<" | "<=" | ">" | ">=")
+}
+
+/// Gives a CHAR that reads no row the type of the value that it is compared with. That is a variable of a routine,
+/// which earlier releases took for a quoted literal.
+fn with_variable_as_literal(name: &str, values: &[Expr]) -> Option<Vec<Type>> {
+    let reads_row = |node: &Expr| matches!(node.operation, Operation::Column(_) | Operation::Subquery(_));
+    let is_variable = |value: &Expr| value.ty.base() == Base::BPCHAR && !value.nodes().any(reads_row);
+    match values {
+        _ if !is_comparison(name) => None,
+        [variable, other] | [other, variable] if is_variable(variable) => Some(vec![other.ty.without_modifier(); 2]),
+        _ => None,
+    }
+}
+
 fn with_texts_or_elements(name: &str, types: &[&Type]) -> Vec<Type> {
     if let [first, second] = types
         && first.element().and(second.element()).is_some()
@@ -157,7 +173,7 @@ fn with_texts_or_elements(name: &str, types: &[&Type]) -> Vec<Type> {
         return vec![common; 2];
     }
     let element = types.first().and_then(|array| array.element()).filter(|_| name == "array_remove");
-    let is_comparison = matches!(name, "=" | "<>" | "<" | "<=" | ">" | ">=");
+    let is_comparison = is_comparison(name);
     let readable = types.iter().find(|ty| is_read_from_strings(ty));
     let changed = |ty: &&Type| match (element, readable) {
         (Some(element), _) if ty.element().is_none() => element.without_modifier(),
@@ -232,7 +248,10 @@ impl Binder<'_> {
             Err(error) => error,
         };
         let other_types = match error.sqlstate() {
-            sqlstate::UNDEFINED_FUNCTION => vec![with_texts_or_elements(name, &types_of(arguments))],
+            sqlstate::UNDEFINED_FUNCTION => {
+                let usual = with_texts_or_elements(name, &types_of(arguments));
+                std::iter::once(usual).chain(with_variable_as_literal(name, &arguments.values)).collect()
+            }
             sqlstate::AMBIGUOUS_FUNCTION | sqlstate::DATATYPE_MISMATCH => with_assumed_types(name, &arguments.values),
             _ => Vec::new(),
         };

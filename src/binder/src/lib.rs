@@ -73,6 +73,10 @@ pub trait Catalog {
     fn domain(&self, _name: &str) -> Result<Option<Arc<Domain>>> {
         Ok(None)
     }
+    /// The stored name of the enum or the domain that a name without a schema means.
+    fn type_in_search_path(&self, _name: &str) -> Option<String> {
+        None
+    }
     /// The stored name of the domain with which a column was declared.
     fn column_domain(&self, _table: &TableDescription, _column: &str) -> Option<String> {
         None

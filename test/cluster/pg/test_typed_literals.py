@@ -21,3 +21,16 @@ def test_any_other_string_after_a_column_is_still_an_alias(pair):
 def test_a_label_is_not_taken_for_an_alias(pair, item):
     execute_in_both(pair, SETUP)
     assert outcome(pair[0], f"SELECT {item} FROM orders") == "0A000"
+
+
+def test_a_label_after_as_is_an_alias(pair):
+    execute_in_both(pair, SETUP)
+    pair[0].execute("CREATE VIEW named AS SELECT status AS 'paid' FROM orders")
+    for query in "SELECT status AS 'paid' FROM orders", "TABLE named":
+        assert pair[0].execute(query).description[0].name == "paid"
+
+
+def test_the_value_of_a_domain_is_not_taken_for_an_alias(pair):
+    execute_in_both(pair, "CREATE DOMAIN email AS text;\nCREATE TABLE people (id int PRIMARY KEY, email email)")
+    for query in "SELECT email 'a@b' FROM people", "SELECT email 'a@b' FROM people WHERE id = 1", "SELECT email 'a@b'":
+        assert outcome(pair[0], query) == "0A000"

@@ -1,5 +1,6 @@
 //! The name of an output that has no alias. That of a column or a function outlasts casts and CASE around it.
 
+use crate::Catalog;
 use crate::errors::unsupported;
 use crate::expressions::{trim_function, without_parentheses};
 use crate::relation::{Subquery, SubqueryKind};
@@ -29,15 +30,17 @@ pub fn output_name(written: &ast::Expr, bound: &Expr, subqueries: &[Subquery]) -
     })
 }
 
-/// The parser reads the literal `mood 'ok'` as a column with an alias, and a column often has the name of its enum.
-pub fn refuse_label_as_alias(item: &ast::SelectItem, bound: &Expr) -> Result<()> {
+/// The parser reads the literal `mood 'ok'` as a column with an alias, and a column often has the name of its type.
+/// The front end has put an alias after AS in double quotes.
+pub fn refuse_literal_as_alias(item: &ast::SelectItem, catalog: &dyn Catalog) -> Result<()> {
     let ast::SelectItem::ExprWithAlias { expr, alias } = item else { return Ok(()) };
-    let Some(name) = last_name(expr).filter(|_| alias.quote_style == Some('\'')).map(folded) else { return Ok(()) };
-    let has_label = |node: &Expr| matches!(&node.ty, Type::Enum(it) if without_schema(&it.name) == name && it.labels.contains(&alias.value));
-    if bound.nodes().any(has_label) {
-        return Err(unsupported("a literal after the name of an enum").with_hint("write a cast, as in 'ok'::mood"));
+    let name = last_name(expr).filter(|_| alias.quote_style == Some('\''));
+    let Some(name) = name.and_then(|name| catalog.type_in_search_path(&folded(name))) else { return Ok(()) };
+    if matches!(catalog.user_type(&name), Some(Type::Enum(it)) if !it.labels.contains(&alias.value)) {
+        return Ok(());
     }
-    Ok(())
+    Err(unsupported("a literal after the name of an enum or a domain")
+        .with_hint("write a cast, as in 'ok'::mood, or AS before an alias"))
 }
 
 /// The name with which an expression ends.

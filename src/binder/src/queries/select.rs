@@ -2,7 +2,7 @@
 //! FROM, WHERE, groups, HAVING, windows, QUALIFY, set-returning calls, DISTINCT, ORDER BY, LIMIT.
 
 use super::order::{Tail, sort_key};
-use super::output_names::{output_name, refuse_label_as_alias};
+use super::output_names::{output_name, refuse_literal_as_alias};
 use crate::Binder;
 use crate::errors::{invalid, malformed, refuse_present, unsupported};
 use crate::expressions::{reads_any, without_parentheses};
@@ -186,8 +186,8 @@ impl<'a> Binder<'a> {
         if let Some(outputs) = self.expansion(expr) {
             return outputs.map(expanded);
         }
+        refuse_literal_as_alias(item, self.catalog)?;
         let value = self.expr(expr)?;
-        refuse_label_as_alias(item, &value)?;
         let name = alias.or_else(|| self.called_name(expr));
         let name = name.unwrap_or_else(|| output_name(expr, &value, &self.subqueries));
         Ok(vec![SelectItem { output: Output { name, value }, written: Some(expr) }])

@@ -213,6 +213,7 @@ pub(super) fn parse_tokens(
     let replaces = take_do_replace(&mut tokens);
     let overriding = take_overriding(&mut tokens);
     tokens::table_queries::tables_to_selects(&mut tokens);
+    tokens::enclosed_values::remove_parentheses(&mut tokens);
     remove_only(&mut tokens, names);
     tokens::array_targets::move_subscripts(&mut tokens);
     tokens::frame_offsets::enclose_casts(&mut tokens);
@@ -235,6 +236,7 @@ pub(super) fn parse_tokens(
     tokens::fetch_counts::counts_to_limits(&mut tokens);
     tokens::similar_substrings::similar_to_from(&mut tokens);
     tokens::normal_forms::quote_forms(&mut tokens);
+    tokens::select_lists::quote_aliases(&mut tokens);
     move_set_columns(&mut tokens);
     make_arguments_positional(&mut tokens);
     tokens::column_definitions::add_aliases(&mut tokens);

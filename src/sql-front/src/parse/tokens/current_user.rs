@@ -3,6 +3,7 @@
 //! In a view or a default they stay calls, since they mean the user who later reads or writes.
 
 use crate::parse::tokens::parentheses::TokenInsertions;
+use crate::parse::tokens::select_lists;
 use crate::parse::word_is;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -18,7 +19,7 @@ const BEFORE_TABLES: [&str; 8] = ["table", "view", "exists", "from", "join", "up
 pub(crate) fn replace_with_parameter(tokens: &mut [TokenWithSpan], params_count: usize) -> bool {
     let creates_schema = word_is(tokens.first(), "create") && word_is(tokens.get(1), "schema");
     let alters_table = word_is(tokens.first(), "alter") && word_is(tokens.get(1), "table");
-    let is_stored = alters_table || defines_view_or_table(tokens);
+    let is_stored = alters_table || stores_expressions(tokens);
     if creates_schema || !is_stored && ABOUT_ROLES.iter().any(|word| word_is(tokens.first(), word)) {
         return false;
     }
@@ -47,7 +48,7 @@ fn is_word(token: &TokenWithSpan) -> bool {
 }
 
 /// False for CREATE TABLE AS, whose query runs at once.
-fn defines_view_or_table(tokens: &[TokenWithSpan]) -> bool {
+fn stores_expressions(tokens: &[TokenWithSpan]) -> bool {
     const MODIFIERS: [&str; 8] = ["or", "replace", "global", "local", "temp", "temporary", "unlogged", "recursive"];
     let kind = tokens.iter().skip(1).find(|token| !MODIFIERS.iter().any(|word| word_is(Some(token), word)));
     let mut depth = 0;
@@ -56,37 +57,20 @@ fn defines_view_or_table(tokens: &[TokenWithSpan]) -> bool {
         depth == 0 && word_is(Some(token), "as")
     };
     word_is(tokens.first(), "create")
-        && (word_is(kind, "view") || word_is(kind, "table") && !tokens.iter().any(has_query))
+        && (word_is(kind, "view") || word_is(kind, "domain") || word_is(kind, "table") && !tokens.iter().any(has_query))
 }
 
-/// Names an output column of a SELECT after such a word. The placeholder would leave it without a name.
+/// Names an output column after such a word. The placeholder would leave it without a name.
 pub(crate) fn name_output_columns(tokens: &mut Vec<TokenWithSpan>) {
-    const CLAUSES: [&str; 5] = ["from", "where", "group", "order", "union"];
-    if !word_is(tokens.first(), "select") {
+    let word_at = |at: usize| WORDS.into_iter().find(|word| word_is(tokens.get(at), word));
+    if (0..tokens.len()).all(|at| word_at(at).is_none()) {
         return;
     }
-    let ends_list = |at: usize| CLAUSES.iter().any(|word| word_is(tokens.get(at), word));
-    let ends_item = |at: usize| {
-        tokens.get(at).is_none_or(|next| matches!(next.token, Token::Comma | Token::SemiColon | Token::EOF))
-            || ends_list(at)
-    };
-    let (mut depth, mut aliases) = (0, Vec::new());
-    for at in 1..tokens.len() {
-        match tokens[at].token {
-            Token::LParen | Token::LBracket => depth += 1,
-            Token::RParen | Token::RBracket => depth -= 1,
-            _ if depth != 0 => {}
-            _ if ends_list(at) => break,
-            _ if at == 1 || tokens[at - 1].token == Token::Comma => {
-                let word = WORDS.iter().find(|word| word_is(tokens.get(at), word)).filter(|_| ends_item(at + 1));
-                let alias =
-                    word.into_iter().flat_map(|word| [Token::make_keyword("AS"), Token::make_word(word, Some('"'))]);
-                aliases.extend(alias.map(|token| (at + 1, token)));
-            }
-            _ => {}
-        }
-    }
-    TokenInsertions(aliases).insert_into(tokens);
+    let items = select_lists::positions(tokens).into_iter().filter(|at| select_lists::is_whole_item(tokens, *at));
+    let aliases = items.filter_map(|at| Some((at + 1, word_at(at)?))).flat_map(|(after, word)| {
+        [Token::make_keyword("AS"), Token::make_word(word, Some('"'))].map(|token| (after, token))
+    });
+    TokenInsertions(aliases.collect()).insert_into(tokens);
 }
 
 /// Whether these tokens make the word before them a qualifier, a function, or the name of a WITH query or a window.

@@ -85,9 +85,9 @@ impl Execution<'_> {
         let PlainCall { function, arguments, name, ty } = call;
         let columns = Vec::from_iter(ty.map(|ty| (name.clone(), ty)));
         let mut returned = self.call_by_name(&function.name, arguments, &columns).await?;
-        // The result of a function that returns nothing is an empty text.
+        // A function that returns nothing gives an empty text, unless it is STRICT and was not called.
         let missing = if ty.is_some() { Value::Null } else { Value::Text(String::new()) };
-        let value = returned.pop().and_then(|mut row| row.pop()).unwrap_or(missing);
+        let value = returned.pop().map_or(Value::Null, |mut row| row.pop().unwrap_or(missing));
         let (column, mut rows) = (ResultColumn { name, ty: ty.unwrap_or(ColumnType::Text).into() }, Vec::new());
         Value::Array(vec![value]).write_result(&mut rows);
         Ok(RowSet { columns: [column].into_iter().collect(), rows, count: 1 })

@@ -87,7 +87,7 @@ fn describe(change: &SchemaChange) -> String {
         SchemaChange::Sequence(change) => describe_sequence_change(change),
         SchemaChange::DropSequence { name } => format!("drop sequence {name}"),
         SchemaChange::CreateRoutine { routine, .. } => format!("create {} {}", routine.kind, routine.name),
-        SchemaChange::RenameRoutine { name, to } => format!("rename routine {name} to {to}"),
+        SchemaChange::RenameRoutine { name, to, .. } => format!("rename routine {name} to {to}"),
         SchemaChange::DropRoutine { name } => format!("drop routine {name}"),
         SchemaChange::Database(change) => change.to_string(),
         SchemaChange::Type(change) => format!("change type {}", change.name()),

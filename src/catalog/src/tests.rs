@@ -246,7 +246,7 @@ pub(crate) fn schema_change(table_name: String, b: u8, c: u8) -> SchemaChange {
         9 => SchemaChange::DropSequence { name: format!("s{}", c % 2) },
         10 | 11 => SchemaChange::CreateRoutine { routine: routine(format!("f{}", c % 3)), replace: b > 127 },
         12 if c.is_multiple_of(2) => SchemaChange::DropRoutine { name: format!("f{}", c % 3) },
-        12 => SchemaChange::RenameRoutine { name: format!("f{}", c % 3), to: format!("f{}", c / 3 % 4) },
+        12 => SchemaChange::RenameRoutine { name: format!("f{}", c % 3), to: format!("f{}", c / 3 % 4), views: None },
         _ => SchemaChange::AlterTable { table: table_name, alteration: alteration(c) },
     }
 }

@@ -101,6 +101,11 @@ impl SqlExpression {
         &mut self.inputs
     }
 
+    /// Replaces the text with one of the same meaning, as after a rename.
+    pub fn set_text(&mut self, text: String) {
+        (self.text, self.evaluator) = (text, OnceLock::new());
+    }
+
     /// The number of operands of `Evaluator::evaluate`.
     pub(crate) fn operand_count(&self) -> usize {
         self.inputs.len() + 1

@@ -42,6 +42,7 @@ pub mod options;
 pub mod precision;
 mod primary_key;
 pub mod program;
+pub mod rewritten_texts;
 pub mod routine;
 pub mod rules;
 pub mod schema;

@@ -174,7 +174,7 @@ impl SchemaChange {
                 SequenceChange::Rename { to, .. }
                 | SequenceChange::Identity { change: IdentityChange::Add { name: Some(to), .. }, .. },
             )
-            | SchemaChange::Type(TypeChange::Alter { alteration: TypeAlteration::Rename { to }, .. })
+            | SchemaChange::Type(TypeChange::Alter { alteration: TypeAlteration::Rename { to, .. }, .. })
             | SchemaChange::RenameView { to, .. }
             | SchemaChange::RenameRoutine { to, .. } => Some(to.as_str()),
             _ => None,

@@ -9,6 +9,7 @@ use crate::extension::Extension;
 use crate::namespace::NamespaceChange;
 use crate::primary_key;
 use crate::program::CompiledExpression;
+use crate::rewritten_texts::RewrittenTexts;
 use crate::routine::Routine;
 use crate::rules::SqlRules;
 use crate::sequence::Sequence;
@@ -79,6 +80,9 @@ pub enum SchemaChange {
     RenameRoutine {
         name: String,
         to: String,
+        /// The queries of the views that call it. Without them, there may be no such view. Since format 26.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        views: Option<RewrittenTexts>,
     },
     DropRoutine {
         name: String,

@@ -89,6 +89,15 @@ impl SchemaChange {
         })
     }
 
+    /// Whether this change, or a part of this batch, is a rename that brings stored texts, which needs format 26.
+    pub fn needs_format_26(&self) -> bool {
+        self.parts().iter().any(|part| match part {
+            Self::RenameRoutine { views: texts, .. }
+            | Self::Type(TypeChange::Alter { alteration: TypeAlteration::Rename { texts, .. }, .. }) => texts.is_some(),
+            _ => false,
+        })
+    }
+
     /// The change for a cluster below format 14, whose catalog shows the value of a constant default.
     pub fn without_default_texts(mut self) -> Self {
         match &mut self {

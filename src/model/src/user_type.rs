@@ -5,6 +5,7 @@ use crate::enums::{EnumDefinition, Relabeling};
 use crate::expression::SqlExpression;
 use crate::index::KeyValue;
 use crate::program::Step;
+use crate::rewritten_texts::RewrittenTexts;
 use crate::routine::Returns;
 use crate::table::check_name;
 use crate::{Code, ColumnType, CompiledExpression, Error, Generated, Result, Routine, Table, sqlstate};
@@ -40,6 +41,9 @@ pub enum TypeChange {
 pub enum TypeAlteration {
     Rename {
         to: String,
+        /// Without them, no stored text may cast to the type. Since format 26.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        texts: Option<RewrittenTexts>,
     },
     AddLabel {
         label: String,
@@ -158,8 +162,8 @@ impl UserType {
     pub fn altered(mut self, alteration: &TypeAlteration) -> Result<Self> {
         use TypeAlteration as A;
         match (&mut self, alteration) {
-            (Self::Enum(definition), A::Rename { to }) => definition.name.clone_from(to),
-            (Self::Domain(domain), A::Rename { to }) => domain.name.clone_from(to),
+            (Self::Enum(definition), A::Rename { to, .. }) => definition.name.clone_from(to),
+            (Self::Domain(domain), A::Rename { to, .. }) => domain.name.clone_from(to),
             (Self::Enum(definition), A::AddLabel { label, if_not_exists: true, .. })
                 if definition.labels.contains(label) => {}
             (Self::Enum(definition), A::AddLabel { label, place, .. }) => {

@@ -21,7 +21,7 @@ use postgres::values::Style;
 use postgres::variables::split_names;
 use sharding::OwnedRange;
 use sqlparser::ast::Query;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use zones::TimeZone;
 
@@ -225,6 +225,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn supports_format_25(&self) -> bool {
         false
     }
+    /// Whether all instances can apply the rename of a type or a function that stored texts name.
+    fn supports_format_26(&self) -> bool {
+        false
+    }
     /// When the caller's queries shuffle rows between replicasets. Never, until all instances can.
     fn shuffle_choice(&self) -> ShuffleChoice {
         ShuffleChoice::Never
@@ -315,6 +319,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     /// use cannot be renamed, as before format 18.
     fn texts_with_label(&self, _enum: &str, _: &Relabeling) -> Option<Result<Vec<(String, StoredText)>>> {
         None
+    }
+    /// The stored expressions that may have a cast to a type, without the queries of views.
+    fn expressions_naming_type(&self, _name: &str) -> BTreeSet<String> {
+        BTreeSet::new()
     }
     /// Whether any procedure or function exists.
     fn has_routines(&self) -> bool;

@@ -74,3 +74,25 @@ def test_an_added_column_gives_the_existing_rows_the_value_of_the_session(pair):
 )
 def test_other_definitions_cannot_read_the_session(conn, column, state):
     assert outcome(conn, f"CREATE TABLE refused (id int PRIMARY KEY, {column})") == state
+
+
+def test_the_default_of_a_domain_reads_the_session_that_writes(pg_cluster, pair):
+    execute_in_both(
+        pair,
+        """CREATE DOMAIN origin AS text DEFAULT current_schema();
+        CREATE DOMAIN tenant AS int;
+        CREATE DOMAIN is_own AS bool DEFAULT (current_user = session_user);
+        CREATE TABLE t (id int PRIMARY KEY, origin origin, tenant tenant, is_own is_own);
+        ALTER DOMAIN tenant SET DEFAULT current_setting('app.tenant')::int;
+        ALTER DOMAIN tenant SET NOT NULL;
+        SET app.tenant = 7;
+        INSERT INTO t (id) VALUES (1);
+        ALTER TABLE t ADD later tenant;
+        SET app.tenant = 8;
+        SET search_path = public, compared;
+        INSERT INTO t (id) VALUES (2)""",
+    )
+    assert_same(pair, ["TABLE t ORDER BY id"])
+    pg_cluster[0].sql("CREATE TABLE compared.u (id INT PRIMARY KEY, origin compared.origin)")
+    pair[0].execute("SET search_path = compared")
+    assert outcome(pair[0], "INSERT INTO u (id) VALUES (1) RETURNING origin") == [[b"compared"]]

@@ -237,7 +237,7 @@ impl State {
         } else if self.sequences.named.contains_key(&name) {
             Some(SchemaChange::Sequence(SequenceChange::Rename { name, to }))
         } else if self.schema.types.contains_key(&name) {
-            Some(SchemaChange::Type(TypeChange::Alter { name, alteration: TypeAlteration::Rename { to } }))
+            Some(SchemaChange::Type(TypeChange::Alter { name, alteration: TypeAlteration::Rename { to, texts: None } }))
         } else {
             None
         }

@@ -8,6 +8,7 @@ use crate::op::FORMAT_12;
 use crate::schema::Schema;
 use crate::shared::Shared;
 use model::error::unknown_name_error;
+use model::rewritten_texts::RewrittenTexts;
 use model::routine::{Parameter, Returns};
 use model::{Code, Error, Format, Result, Routine, RoutineId, SchemaChange, sqlstate};
 
@@ -61,7 +62,7 @@ impl Schema {
                     replace: *replace,
                 })
             }
-            SchemaChange::RenameRoutine { name, to } => {
+            SchemaChange::RenameRoutine { name, to, .. } => {
                 let routine = self.routine(name)?;
                 match self.routines.get(to) {
                     Some(known) => Err(exists(known)),
@@ -113,14 +114,20 @@ impl Schema {
 
     /// Checks that a change does not break a view that calls the function. Applies from format 7 on.
     ///
-    /// Errors: `InUse`; `NoSuchFunction` for a new view whose function was dropped.
+    /// Errors: `InUse`; `NoSuchFunction` for a new view whose function was dropped; `SchemaChanged` for a rename that
+    /// lacks the query of a view.
     pub(crate) fn check_functions_of_views(&self, change: &SchemaChange) -> Result<()> {
         let (name, what) = match change {
             SchemaChange::CreateView { view, .. } => {
                 return view.calls.iter().try_for_each(|name| self.routine(name).map(drop));
             }
             SchemaChange::DropRoutine { name } => (name, "be dropped"),
-            SchemaChange::RenameRoutine { name, .. } => (name, "be renamed"),
+            SchemaChange::RenameRoutine { name, views: Some(texts), .. } => {
+                let mut callers = self.views.values().filter(|view| view.calls.contains(name));
+                let Some(view) = callers.find(|view| texts.new_form(&view.text).is_none()) else { return Ok(()) };
+                return Err(Error::new(Code::SchemaChanged, format!("view \"{}\" was changed meanwhile", view.name)));
+            }
+            SchemaChange::RenameRoutine { name, views: None, .. } => (name, "be renamed"),
             SchemaChange::CreateRoutine { routine, replace: true }
                 if self.routines.get(&routine.name).is_some_and(|known| !is_call_compatible(routine, known)) =>
             {
@@ -132,6 +139,16 @@ impl Schema {
         let Some(view) = caller.filter(|_| self.routines.contains_key(name)) else { return Ok(()) };
         let message = format!("function \"{name}\" can not {what}: view \"{}\" calls it", view.name);
         Err(Error::new(Code::InUse, message).with_hint("drop the view first"))
+    }
+
+    /// Lets the views that call a function follow its new name.
+    fn rename_in_views(&mut self, name: &str, to: &str, texts: &RewrittenTexts, version: u64) {
+        let callers = self.views.values_mut().filter(|view| view.calls.iter().any(|called| called == name));
+        for view in callers.map(Shared::make_mut) {
+            (view.text, view.version) = (texts.new_form(&view.text).unwrap_or(&view.text).to_owned(), version);
+            view.calls.iter_mut().filter(|called| *called == name).for_each(|called| to.clone_into(called));
+            view.calls.sort();
+        }
     }
 
     /// Checks that a change does not break an aggregate, or the default of a parameter, that calls the function.
@@ -183,7 +200,8 @@ impl Schema {
                 let named_in_format = self.routines.get(&routine.name).map_or(format, |known| known.named_in_format);
                 self.routines.insert(routine.name.clone(), Shared::new(Routine { named_in_format, ..routine.clone() }));
             }
-            SchemaChange::RenameRoutine { name, to } => {
+            SchemaChange::RenameRoutine { name, to, views } => {
+                views.iter().for_each(|texts| self.rename_in_views(name, to, texts, version));
                 if let Some(mut routine) = self.routines.remove(name) {
                     let renamed = routine.make_mut();
                     renamed.name.clone_from(to);

@@ -3,6 +3,7 @@
 //! Tables, routines and domains have copies of the types that they use. A new definition is accepted only if its copies
 //! are current, and a change of a type replaces them all.
 
+mod casts;
 mod labels;
 
 use crate::access::Identity;
@@ -215,8 +216,14 @@ impl State {
                     let message = format!("RENAME VALUE is not supported while {user} uses the type");
                     return Err(Error::new(Code::Unsupported, message).with_hint("ADD VALUE, and UPDATE the rows"));
                 }
-                if let TypeAlteration::RenameUsedLabel(rename) = alteration {
-                    Schema::clone(schema).rename_label(name, rename, schema.version)?;
+                match alteration {
+                    TypeAlteration::RenameUsedLabel(rename) => {
+                        Schema::clone(schema).rename_label(name, rename, schema.version)?
+                    }
+                    TypeAlteration::Rename { texts: Some(texts), .. } => {
+                        Schema::clone(schema).rename_in_casts(name, texts, schema.version)?
+                    }
+                    _ => {}
                 }
                 let mut tables = schema.tables.values().filter(|table| table_uses(table, name));
                 tables.try_for_each(|table| schema.changeable_table(&table.name).map(drop))
@@ -243,8 +250,14 @@ impl State {
             TypeChange::SetOwner { to, .. } => ty.owner = self.access.role(to)?.id,
             TypeChange::Alter { alteration, .. } => {
                 ty.definition = ty.definition.altered(alteration)?;
-                if let TypeAlteration::RenameUsedLabel(rename) = alteration {
-                    self.schema.make_mut().rename_label(name, rename, version)?;
+                match alteration {
+                    TypeAlteration::RenameUsedLabel(rename) => {
+                        self.schema.make_mut().rename_label(name, rename, version)?
+                    }
+                    TypeAlteration::Rename { texts: Some(texts), .. } => {
+                        self.schema.make_mut().rename_in_casts(name, texts, version)?
+                    }
+                    _ => {}
                 }
                 self.schema.make_mut().replace_type_copies(name, &ty.definition, version);
             }

@@ -245,6 +245,10 @@ impl Schema for CatalogSchema {
         self.state.format >= catalog::op::FORMAT_25
     }
 
+    fn supports_format_26(&self) -> bool {
+        self.state.format >= catalog::op::FORMAT_26
+    }
+
     fn supports_table_locks(&self) -> bool {
         self.state.format >= catalog::op::FORMAT_WITH_DRAFTS
     }
@@ -296,6 +300,10 @@ impl Schema for CatalogSchema {
 
     fn texts_with_label(&self, name: &str, label: &Relabeling) -> Option<Result<Vec<(String, StoredText)>>> {
         self.supports_table_locks().then(|| self.state.schema.texts_with_label(name, label))
+    }
+
+    fn expressions_naming_type(&self, name: &str) -> BTreeSet<String> {
+        self.state.schema.expressions_naming_type(name)
     }
 
     fn user_type_names(&self) -> Vec<String> {

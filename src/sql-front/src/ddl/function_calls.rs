@@ -16,6 +16,7 @@ use crate::program::session_calls::reads_session;
 use crate::program::user_calls::{parse_if_calling, parse_if_postponed, qualify_user_calls, with_inlined_form};
 use crate::program::{AllowedSteps, ScopeColumn, columns_of};
 use crate::statement::DefaultDraft;
+use model::types::TypeSpelling;
 use model::{
     Code, Column, ColumnType, CompiledExpression, Error, Generated, PrivilegeTarget, RequiredRights, Result, Rights,
     Routine, SchemaChange, Table, Value,
@@ -127,15 +128,30 @@ pub(super) fn compile_postponed(table: &Table, schema: &dyn Schema) -> Result<Ta
     Ok(compiled)
 }
 
-/// Like `compile_postponed`, for the default of one column.
+/// Like `compile_postponed`, for the default of one column. That of its domain is compiled already.
 pub(super) fn compile_postponed_default(column: &mut Column, schema: &dyn Schema) -> Result<()> {
-    let Some(Generated::Computed(program)) = &column.generated else { return Ok(()) };
+    if !column.has_own_default() {
+        return Ok(());
+    }
+    let Column { name, ty, spelling, default, generated, .. } = column;
+    compile_default_in_place(default, generated, *ty, *spelling, schema)
+        .map_err(|error| error.with_subject(format_args!("column \"{name}\"")))
+}
+
+/// Compiles the default of a column or a domain, if the parser has postponed it.
+pub(super) fn compile_default_in_place(
+    constant: &mut Option<Value>,
+    generated: &mut Option<Generated>,
+    ty: ColumnType,
+    spelling: Option<TypeSpelling>,
+    schema: &dyn Schema,
+) -> Result<()> {
+    let Some(Generated::Computed(program)) = generated else { return Ok(()) };
     let Some(value) = parse_if_postponed(program) else { return Ok(()) };
-    let compiled = compile_calling_default(&value, column.ty, AllowedSteps::Sql(Rules::of_definition(schema)), schema);
-    match compiled.map_err(|error| error.with_subject(format_args!("column \"{}\"", column.name)))? {
-        DefaultDraft::Generated(generated) => column.generated = Some(generated),
+    match compile_calling_default(&value, ty, AllowedSteps::Sql(Rules::of_definition(schema)), schema)? {
+        DefaultDraft::Generated(compiled) => *generated = Some(compiled),
         DefaultDraft::Constant(value) => {
-            (column.default, column.generated) = (Some(model::precision::fit(value, column.spelling)?), None);
+            (*constant, *generated) = (Some(model::precision::fit(value, spelling)?), None)
         }
     }
     Ok(())

@@ -27,6 +27,7 @@ pub(super) mod preview;
 mod primary_keys;
 mod qualified_views;
 mod queried_defaults;
+mod renamed_texts;
 pub(super) mod routines;
 pub(super) mod schema_change;
 mod sequences;

@@ -5,6 +5,7 @@
 
 use crate::ddl::aggregates;
 use crate::ddl::constraints::version_checked_batch;
+use crate::ddl::renamed_texts;
 use crate::ddl::triggers::drop_triggers_calling;
 use crate::expand::cast_calls;
 use crate::names::{NameResolver, usage_of_schema};
@@ -174,11 +175,13 @@ pub(super) fn rename(name: &RoutineName, to: &str, names: NameResolver<'_>) -> R
     let name = name.resolve(names)?;
     // The catalog refuses a routine that does not exist, and the name that it has.
     let Some(routine) = names.schema.routine(&name).filter(|routine| routine.sql_name() != to) else {
-        return Ok(SchemaChange::RenameRoutine { name, to: to.to_owned() });
+        return Ok(SchemaChange::RenameRoutine { name, to: to.to_owned(), views: None });
     };
+    let views =
+        names.schema.supports_format_26().then(|| renamed_texts::with_function_name(&routine, to, names.schema));
     let mut routine = Routine::clone(&routine);
     set_name(&mut routine, to, names.schema)?;
-    let renamed = SchemaChange::RenameRoutine { name, to: routine.name.clone() };
+    let renamed = SchemaChange::RenameRoutine { name, to: routine.name.clone(), views: views.transpose()? };
     if routine.overloads.is_none() {
         return Ok(renamed);
     }

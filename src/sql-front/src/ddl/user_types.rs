@@ -4,13 +4,16 @@
 //! their SQL text.
 
 use crate::ddl::extensions::{programs_of_domain, programs_of_table};
+use crate::ddl::function_calls::compile_default_in_place;
+use crate::ddl::renamed_texts;
 use crate::parse::parse_stored;
 use crate::parse::tokens::current_user::CURRENT_USER;
 use crate::program::parse_text;
 use crate::program::user_calls::parse_inlined;
 use crate::statement::Statement;
+use model::domain::Domain;
 use model::enums::Relabeling;
-use model::user_type::{TypeAlteration, TypeChange};
+use model::user_type::{TypeAlteration, TypeChange, UserType};
 use model::{Code, Error, Result, SchemaChange};
 use sql_cluster::Schema;
 use sql_syntax::types::user_type_name;
@@ -19,7 +22,7 @@ use sqlparser::ast::{DataType, Expr, TableFactor};
 
 /// Builds the schema change for an enum or a domain.
 ///
-/// Errors: `InUse` if a stored cast names a type that is dropped or renamed; those of `labels::rename`.
+/// Errors: `InUse` if a stored cast names a type that is dropped, or renamed before format 26; those of `labels::rename`.
 pub(super) fn user_type_change(change: &TypeChange, schema: &dyn Schema, user: String) -> Result<SchemaChange> {
     use TypeAlteration::{Rename, RenameLabel};
     // The catalog accepts a plain rename of a label only if nothing has a copy of the enum.
@@ -36,13 +39,26 @@ pub(super) fn user_type_change(change: &TypeChange, schema: &dyn Schema, user: S
     }
     let mut change = change.clone();
     match &mut change {
+        TypeChange::Create(UserType::Domain(domain)) => compile_default(domain, schema)?,
+        TypeChange::Alter { alteration: TypeAlteration::ReplaceDomain { from, to }, .. }
+            if from.generated != to.generated =>
+        {
+            compile_default(to, schema)?
+        }
         TypeChange::SetOwner { to, .. } if to == CURRENT_USER => *to = user,
+        TypeChange::Alter { name, alteration: Rename { to, texts } } if schema.supports_format_26() => {
+            *texts = Some(renamed_texts::with_type_name(name, to, schema)?)
+        }
         TypeChange::Drop { name, .. } | TypeChange::Alter { name, alteration: Rename { .. } | RenameLabel { .. } } => {
             check_not_in_casts(name, schema)?
         }
         _ => {}
     }
     Ok(SchemaChange::Type(change))
+}
+
+fn compile_default(domain: &mut Domain, schema: &dyn Schema) -> Result<()> {
+    compile_default_in_place(&mut domain.default, &mut domain.generated, domain.ty, domain.spelling, schema)
 }
 
 pub(super) fn check_not_in_casts(name: &str, schema: &dyn Schema) -> Result<()> {

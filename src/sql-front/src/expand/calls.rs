@@ -194,7 +194,7 @@ fn kept_functions(name: &ObjectName, schema: &dyn Schema) -> Option<Vec<Arc<Rout
 }
 
 /// The parts of a call in FROM around its arguments.
-pub(super) struct TableCall<'a> {
+pub(crate) struct TableCall<'a> {
     pub name: &'a mut ObjectName,
     pub alias: &'a mut Option<TableAlias>,
     pub has_ordinality: bool,

@@ -337,7 +337,7 @@ pub(crate) fn introduced_name(action: &SchemaAction) -> Option<(NameKind, &str)>
         A::CreateRoutine { routine, .. } => (NameKind::Routine, routine.name.as_str()),
         A::RenameRoutine { to, .. } => (NameKind::Routine, to.text.as_str()),
         A::Type { change: TypeChange::Create(ty), .. } => (NameKind::Type, ty.name()),
-        A::Type { change: TypeChange::Alter { alteration: TypeAlteration::Rename { to }, .. }, .. } => {
+        A::Type { change: TypeChange::Alter { alteration: TypeAlteration::Rename { to, .. }, .. }, .. } => {
             (NameKind::Type, to.as_str())
         }
         _ => return None,

@@ -13,7 +13,7 @@ use model::{
 };
 use sql_cluster::{OwnedRange, PathOverrides, Schema, SystemColumns, SystemRows, TypeInference};
 use sql_front::definitions::Definitions;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The tier that all sharded tables of a test are in unless they say otherwise.
@@ -82,6 +82,10 @@ impl Schema for MemorySchema {
         self.state.format >= ::catalog::op::FORMAT_25
     }
 
+    fn supports_format_26(&self) -> bool {
+        self.state.format >= ::catalog::op::FORMAT_26
+    }
+
     fn supports_format_17(&self) -> bool {
         self.state.format >= ::catalog::op::FORMAT_17
     }
@@ -112,6 +116,10 @@ impl Schema for MemorySchema {
 
     fn user_type(&self, name: &str) -> Option<UserType> {
         self.state.schema.user_type(name).cloned()
+    }
+
+    fn expressions_naming_type(&self, name: &str) -> BTreeSet<String> {
+        self.state.schema.expressions_naming_type(name)
     }
 
     fn user_type_names(&self) -> Vec<String> {

@@ -3,12 +3,12 @@
 //! The catalog does not parse SQL. The front end asks for the texts that may have the label, and proposes their new
 //! forms. One traversal serves both, so a text that was stored in between is noticed.
 
+use super::casts::may_name_type;
 use crate::schema::Schema;
 use crate::schema::alter::{check_not_in_rules, check_reshardable};
 use crate::shared::Shared;
 use model::domain::{Domain, VALUE_NAME};
 use model::enums::Relabeling;
-use model::expression::SqlExpression;
 use model::program::Step;
 use model::user_type::{HasTypes, LabelRename, StoredText, UserType, changed_error};
 use model::{Code, ColumnType, CompiledExpression, Error, Generated, Result, Table, Value, View};
@@ -55,12 +55,6 @@ impl Renamer<'_> {
         matches!(ty.scalar(), ColumnType::Enum(used) if used.name == self.name)
     }
 
-    /// Whether a text may have a cast to the enum.
-    fn may_name_enum(&self, text: &str) -> bool {
-        let (text, name) = (text.to_lowercase(), self.name.to_lowercase());
-        name.rsplit(['.', '"']).next().is_some_and(|bare| text.contains(bare))
-    }
-
     fn schema(&mut self, schema: &mut Schema, version: u64) -> Result<()> {
         let (name, mut relations) = (self.name, BTreeSet::new());
         for old in schema.tables.clone().values() {
@@ -95,7 +89,7 @@ impl Renamer<'_> {
 
     /// `relations` are the tables that have the enum.
     fn views(&mut self, schema: &mut Schema, mut relations: BTreeSet<String>, version: u64) -> Result<()> {
-        let is_source = |view: &View| !view.calls.is_empty() || self.may_name_enum(&view.text);
+        let is_source = |view: &View| !view.calls.is_empty() || may_name_type(&view.text, self.name);
         relations.extend(schema.views.values().filter(|view| is_source(view)).map(|view| view.name.clone()));
         for _ in 0..model::schema::VIEW_DEPTH_MAX {
             for view in schema.views.values() {
@@ -119,7 +113,7 @@ impl Renamer<'_> {
         for at in 0..table.triggers.len() {
             let trigger = &table.triggers[at];
             let Some(mut text) = trigger.condition.clone() else { continue };
-            if has_enum || !trigger.condition_functions.is_empty() || self.may_name_enum(&text) {
+            if has_enum || !trigger.condition_functions.is_empty() || may_name_type(&text, self.name) {
                 self.text(&mut text, &inputs_of(table), None)?;
             }
             if trigger.condition.as_ref() != Some(&text) {
@@ -202,10 +196,7 @@ impl Renamer<'_> {
             match step {
                 Step::Sql(sql) if self.label.may_be_in(sql.text()) => {
                     let text = (self.rewrite)(&self.object, StoredText::of_step(sql, assigned_to))?;
-                    let zone = sql.time_zone().map(str::to_owned);
-                    let date_order = sql.date_order.take();
-                    **sql = SqlExpression::new(text, sql.inputs().to_vec(), sql.rules(), zone);
-                    sql.date_order = date_order;
+                    sql.set_text(text);
                 }
                 // Basic steps do not record the types of their constants.
                 Step::Constant(Value::Text(text)) if *text == self.label.from => {

@@ -176,7 +176,7 @@ fn default_scope(form: AllowedSteps) -> Scope<'static> {
 }
 
 /// Like `compile_default`, for the parser, which must postpone a default that calls users' functions.
-fn compile_or_postpone_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -> Result<DefaultDraft> {
+pub(super) fn compile_or_postpone_default(expr: &Expr, ty: ColumnType, form: AllowedSteps) -> Result<DefaultDraft> {
     if nextval_of(expr).is_none()
         && let Some(program) = postponed(expr, default_scope(form))?
     {

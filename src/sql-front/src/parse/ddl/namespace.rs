@@ -97,7 +97,8 @@ fn set_schema(source: &mut StatementParser) -> Result<SchemaStatement> {
     let action = match routine {
         Some(name) => SchemaAction::RenameRoutine { name, to },
         None if kind == NameKind::Type => {
-            let change = TypeChange::Alter { name: name.text, alteration: TypeAlteration::Rename { to: to.text } };
+            let change =
+                TypeChange::Alter { name: name.text, alteration: TypeAlteration::Rename { to: to.text, texts: None } };
             source.record_type_change(&change)?;
             SchemaAction::Type { change, if_exists }
         }

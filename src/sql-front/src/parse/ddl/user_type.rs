@@ -2,11 +2,12 @@
 
 use crate::parse::access::parse_role;
 use crate::parse::ddl::calls::with_plain_operators;
-use crate::parse::ddl::column::compile_default;
+use crate::parse::ddl::column::{compile_default, compile_or_postpone_default};
 use crate::parse::ddl::{check_text, default_check_constraint_name, finish_multi_action_statement};
 use crate::parse::name_scope::NameKind;
 use crate::parse::{StatementParser, word_is};
 use crate::program::literals::{Place, with_fixed_times};
+use crate::program::user_calls::qualify_user_calls;
 use crate::program::{AllowedSteps, ScopeColumn};
 use crate::statement::{DeclaredType, DefaultDraft, SchemaAction, SchemaStatement};
 use model::domain::{Domain, VALUE_NAME};
@@ -92,7 +93,7 @@ fn alter(source: &mut StatementParser, is_domain: bool) -> Result<TypeChange> {
     }
     let alteration = if source.parser.parse_keywords(&[Keyword::RENAME, Keyword::TO]) {
         let to = source.bare_name()?;
-        TypeAlteration::Rename { to: reject_built_in(source, source.renamed(&name, to)?.text)? }
+        TypeAlteration::Rename { to: reject_built_in(source, source.renamed(&name, to)?.text)?, texts: None }
     } else if is_domain {
         let UserType::Domain(from) = source.user_type(&name).ok_or_else(|| missing_error(&name))? else {
             return Err(wrong_kind_error(&name, "a domain"));
@@ -174,8 +175,11 @@ fn ends_in_bare_not_null(source: &StatementParser) -> bool {
 fn set_default(source: &StatementParser, domain: &mut Domain, value: &Expr) -> Result<()> {
     let place = Place { target: Some(domain.ty), ..Place::default() };
     let value = &with_fixed_times(&with_plain_operators(value)?, place, source.rules)?;
+    // The catalog does not record the functions that a domain calls.
+    let may_postpone = !qualify_user_calls(&mut value.clone());
+    let compile = if may_postpone { compile_or_postpone_default } else { compile_default };
     (domain.default, domain.generated) =
-        match compile_default(value, domain.ty, AllowedSteps::Sql(source.rules))?.rounded(domain.spelling)? {
+        match compile(value, domain.ty, AllowedSteps::Sql(source.rules))?.rounded(domain.spelling)? {
             DefaultDraft::Constant(value) => (Some(value).filter(|value| !value.is_null()), None),
             DefaultDraft::Generated(computed @ Generated::Computed(_)) => (None, Some(computed)),
             DefaultDraft::Generated(_) => return Err(source.unsupported("nextval as the default of a domain", None)),

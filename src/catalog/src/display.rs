@@ -94,7 +94,7 @@ fn describe(change: &SchemaChange) -> String {
         SchemaChange::Namespace(NamespaceChange::Create { name, .. } | NamespaceChange::CreateTemporary { name }) => {
             format!("create schema {name}")
         }
-        SchemaChange::Namespace(NamespaceChange::Rename { name, to }) => format!("rename schema {name} to {to}"),
+        SchemaChange::Namespace(NamespaceChange::Rename { name, to, .. }) => format!("rename schema {name} to {to}"),
         SchemaChange::Namespace(NamespaceChange::Drop { name }) => format!("drop schema {name}"),
         SchemaChange::CreateExtension { extension } => format!("create extension {}", extension.name()),
         SchemaChange::DropExtension { extension } => format!("drop extension {}", extension.name()),

@@ -6,6 +6,7 @@
 //! while a name in `public` begins with its name and a period.
 
 use crate::error::{Code, Error, Result};
+use crate::rewritten_texts::RewrittenTexts;
 use crate::schema::{Alteration, SchemaChange};
 use crate::sequence_change::{IdentityChange, SequenceChange};
 use crate::sqlstate;
@@ -42,6 +43,9 @@ pub enum NamespaceChange {
     Rename {
         name: String,
         to: String,
+        /// Without them, no stored text may cast to one of its types. Since format 26.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        texts: Option<RewrittenTexts>,
     },
     /// Drops an empty schema.
     Drop {

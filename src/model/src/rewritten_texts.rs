@@ -1,4 +1,4 @@
-//! The new forms of the stored SQL texts that name a renamed type or function.
+//! The new forms of the stored SQL texts that name a renamed object.
 //!
 //! The catalog cannot read SQL, so the front end sends these with the rename. It lists each text that it has examined,
 //! also if that stays as it is. So the catalog notices a text that was stored in between.
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// The fingerprint of each old text, with its new form if it has one, in the order of the fingerprints.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RewrittenTexts(Vec<(u64, Option<String>)>);
 
 fn fingerprint(text: &str) -> u64 {

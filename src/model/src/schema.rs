@@ -80,7 +80,7 @@ pub enum SchemaChange {
     RenameRoutine {
         name: String,
         to: String,
-        /// The queries of the views that call it. Without them, there may be no such view. Since format 26.
+        /// The new queries of views. Without them, no view may call it. Since format 26.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         views: Option<RewrittenTexts>,
     },

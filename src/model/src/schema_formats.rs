@@ -10,6 +10,7 @@ use crate::table::{Column, Generated};
 use crate::trigger::{TriggerChange, TriggerSelection};
 use crate::types::{ColumnType, TypeSpelling};
 use crate::user_type::{HasTypes, TypeAlteration, TypeChange, UserType};
+use crate::view_readers::ReadersChange;
 
 impl SchemaChange {
     /// Whether this change, or a part of this batch, needs format 11.
@@ -92,7 +93,9 @@ impl SchemaChange {
     /// Whether this change, or a part of this batch, is a rename that brings stored texts, which needs format 26.
     pub fn needs_format_26(&self) -> bool {
         self.parts().iter().any(|part| match part {
+            Self::Readers { change: ReadersChange::Rewrite(_), .. } => true,
             Self::RenameRoutine { views: texts, .. }
+            | Self::Namespace(NamespaceChange::Rename { texts, .. })
             | Self::Type(TypeChange::Alter { alteration: TypeAlteration::Rename { texts, .. }, .. }) => texts.is_some(),
             _ => false,
         })

@@ -3,6 +3,7 @@
 //! The catalog cannot read SQL, so it refuses every change that could break such a *reader*. The front end therefore
 //! detaches the readers that it has checked, makes the change, and attaches them again with their new queries.
 
+use crate::rewritten_texts::RewrittenTexts;
 use crate::schema::View;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -13,6 +14,8 @@ pub enum ReadersChange {
     Detach(Vec<(String, u64)>),
     /// Lists the same views, each with its new query if it needs one.
     Attach(Vec<(String, Option<ViewQuery>)>),
+    /// Follows a rename, for the views that name the relation in a string, which are no readers. Since format 26.
+    Rewrite(RewrittenTexts),
 }
 
 /// The fields of a `View` that a rename affects.

@@ -116,6 +116,10 @@ impl Catalog {
         self.sql.print_expression(&program.text, table, form == TextForm::Pretty, self.qualifies_names)
     }
 
+    pub(crate) fn text_with_schemas(&self, text: &str) -> String {
+        self.sql.print_with_schemas(text, self.qualifies_names)
+    }
+
     pub(crate) fn default_text(&self, table: &Table, column: &Column, form: TextForm) -> Option<String> {
         let next_of = |sequence: &str| format!("nextval({}::regclass)", quote_literal(&self.public_name(sequence)));
         if let Some(program) = column.generation_expression() {
@@ -174,7 +178,7 @@ pub fn parameter_default(catalog: &Catalog, routine: &Routine, parameter: &Param
         Value::Decimal(_) if routine.has_exact_defaults() => constant_text(value, ty),
         _ => catalog.stored_default_text(value, ty),
     };
-    let computed = || parameter.default_expression.as_deref().map(|text| catalog.sql.print_parameter_default(text));
+    let computed = || parameter.default_expression.as_deref().map(|text| catalog.text_with_schemas(text));
     parameter.default.as_ref().map(constant).or_else(computed)
 }
 

@@ -25,8 +25,9 @@ pub trait SqlFrontEnd: Send + Sync {
     fn print_expression(&self, text: &str, table: &Table, is_pretty: bool, qualifies_names: bool) -> String;
     /// Like `print_expression`, for the condition of a trigger, which reads the table's rows `old` and `new`.
     fn print_trigger_condition(&self, text: &str, table: &Table, is_pretty: bool, qualifies_names: bool) -> String;
-    /// Prints the default of a routine's parameter, with `schema.name` in place of the stored names.
-    fn print_parameter_default(&self, text: &str) -> String;
+    /// Prints the default of a routine's parameter, or an expression of a domain. It stays as it is, except that it gets
+    /// `schema.name` in place of the stored names.
+    fn print_with_schemas(&self, text: &str, qualifies_names: bool) -> String;
     /// Prints a view's query as PostgreSQL would, without a semicolon. `qualifies_names` puts `public` before the names of
     /// tables, views and functions.
     fn print_view(&self, view: &View, is_pretty: bool, qualifies_names: bool) -> String;

@@ -39,7 +39,7 @@ impl Catalog {
 
     pub(crate) fn domain_default_text(&self, domain: &Domain) -> Option<String> {
         match &domain.generated {
-            Some(Generated::Computed(program)) => Some(program.text.clone()),
+            Some(Generated::Computed(program)) => Some(self.text_with_schemas(&program.text)),
             _ => Some(
                 self.stored_default_text(domain.default.as_ref()?, Type::of_spelling(domain.ty, domain.spelling).0),
             ),

@@ -1,4 +1,5 @@
-"""Stored SQL follows the renames of the types that it casts to, and views follow those of their functions."""
+"""Stored SQL follows the renames of the types that it casts to. Views also follow those of their functions, and of the
+objects that they name in strings."""
 
 import subprocess
 
@@ -58,9 +59,44 @@ DROP FUNCTION upto
 DROP FUNCTION twice -- 2BP01
 DROP FUNCTION "Twice" CASCADE"""
 
+STRINGS = """CREATE TABLE t (id int PRIMARY KEY)
+CREATE TYPE mood AS ENUM ('sad', 'ok')
+CREATE SEQUENCE ids
+CREATE FUNCTION f(n int) RETURNS int LANGUAGE sql AS 'SELECT n'
+INSERT INTO t VALUES (nextval('ids'))
+CREATE VIEW reader AS SELECT 't'::regclass::text, id, 't' AS word, currval('ids') FROM t
+CREATE VIEW names AS SELECT CAST('side.t' AS regclass)::text AS t, 'reader'::regclass::text AS v
+CREATE VIEW types AS SELECT 'mood[]'::regtype::text, enumlabel::text FROM pg_enum WHERE enumtypid = 'mood'::regtype
+CREATE VIEW functions AS SELECT 'f'::regproc::text AS a, 'f(int)'::regprocedure::text AS b
+
+ALTER TABLE t RENAME TO u
+ALTER VIEW reader RENAME TO other
+ALTER SEQUENCE ids RENAME TO numbers
+ALTER TYPE mood RENAME TO "Old [Mood]"
+ALTER FUNCTION f RENAME TO g
+CREATE TABLE t (id int PRIMARY KEY)
+CREATE TYPE mood AS ENUM ('new')
+
+SET search_path = public, side
+TABLE names"""
+
+SCHEMA = """DROP SCHEMA IF EXISTS kinds, sorts CASCADE
+CREATE SCHEMA kinds
+CREATE TYPE kinds.mood AS ENUM ('sad', 'ok')
+CREATE TYPE kinds.size AS ENUM ('small', 'large')
+CREATE TABLE t (id int PRIMARY KEY, s text, m kinds.mood DEFAULT 'ok'::kinds.mood)
+CREATE FUNCTION mark() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.s := NEW.id; RETURN NEW; END'
+CREATE TRIGGER marks BEFORE INSERT ON t FOR EACH ROW WHEN (NEW.s::kinds.size > 'small') EXECUTE FUNCTION mark()
+CREATE VIEW v AS SELECT 'ok'::kinds.mood::text || 'kinds.size'::regtype::text AS both
+
+ALTER SCHEMA kinds RENAME TO sorts
+
+INSERT INTO t (id, s) VALUES (1, 'small'), (2, 'large')
+DROP TYPE sorts.size -- 2BP01"""
+
 
 @in_both_modes
-@pytest.mark.parametrize("script", [TYPES, FUNCTIONS], ids=["types", "functions"])
+@pytest.mark.parametrize("script", [TYPES, FUNCTIONS, STRINGS, SCHEMA], ids=["types", "functions", "strings", "schema"])
 def test_definitions_keep_their_meaning(cluster, server, script, in_transaction):
     compare(cluster, server, script, in_transaction)
 
@@ -72,7 +108,7 @@ def test_a_dump_has_the_new_names(cluster, server):
     with server.connect() as theirs:
         rows = theirs.execute("TABLE side.casts").fetchall()
         theirs.execute("DROP SCHEMA side CASCADE")
-        psql = ["psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", theirs.info.dsn]
+        psql = ["psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", "-h", theirs.info.host, "-U", theirs.info.user]
         done = subprocess.run(psql, input=dump, capture_output=True, check=False)
         assert done.returncode == 0, done.stderr.decode()
         assert sorted(theirs.execute("TABLE side.casts")) == sorted(rows)
@@ -89,6 +125,14 @@ def test_views_of_iproto_follow_a_move_to_another_schema(cluster, sessions):
         db.sql(f"ALTER {name} SET SCHEMA moved")
     assert db.sql("SELECT * FROM sized ORDER BY half") == [[True, -2], [True, 2]]
     assert sorted(sessions[1].execute("TABLE sized")) == [(True, -2), (True, 2)]
+
+
+def test_a_cast_that_is_written_as_a_call_follows_its_type(sessions):
+    db = sessions[0]
+    db.execute("CREATE TYPE tone AS ENUM ('low', 'high'); CREATE DOMAIN pitch AS int")
+    db.execute("CREATE VIEW called AS SELECT tone('high') > 'low' AS is_above, pitch(1)")
+    db.execute("ALTER TYPE tone RENAME TO note; ALTER DOMAIN pitch RENAME TO height")
+    assert db.execute("SELECT is_above, pitch FROM called").fetchall() == [(True, 1)]
 
 
 def test_a_view_that_calls_two_overloads_refuses_their_rename(sessions):
@@ -115,3 +159,12 @@ def test_a_view_that_is_created_during_an_open_rename_stays_usable(cluster, sess
     assert not created or not committed
     with connect(cluster[2]) as reader:
         assert created or value(reader, "TABLE racing.v") == "a1"
+
+
+def test_views_with_one_text_keep_their_own_overloads(sessions):
+    db = sessions[0]
+    for type_ in "bigint", "int":
+        db.execute(f"CREATE FUNCTION width(n {type_}) RETURNS text LANGUAGE sql AS $$ SELECT '{type_}' $$")
+        db.execute(f"CREATE VIEW of_{type_} AS SELECT width(1)")
+    assert sqlstate(db, "ALTER FUNCTION width(int) RENAME TO breadth") == "2BP01"
+    assert [value(db, "TABLE of_bigint"), value(db, "TABLE of_int")] == ["bigint", "int"]

@@ -128,11 +128,9 @@ def test_the_views_of_other_users_and_sessions_follow(cluster, sessions):
         ("SELECT to_json(t) FROM t", "RENAME v TO n"),
         ("SELECT to_json(t) FROM t", "DROP v CASCADE"),
         ("SELECT j.id FROM (t JOIN u USING (id)) j", "DROP v CASCADE"),
-        ("SELECT 't'::regclass::text, v FROM t", "RENAME TO w"),
     ],
 )
 def test_a_change_that_a_view_cannot_follow_is_refused(cluster, sessions, query, change):
-    # The views of the port follow the first three changes. Only it has `regclass`.
-    create = sessions[0].execute if "regclass" in query else cluster[0].sql
-    create(f"CREATE VIEW opaque AS {query}")
+    # The views of the port follow these changes.
+    cluster[0].sql(f"CREATE VIEW opaque AS {query}")
     assert sqlstate(sessions[0], f"ALTER TABLE t {change}") == "2BP01"

@@ -9,6 +9,7 @@ use model::access::{ADMIN, PUBLIC};
 use model::namespace::{
     NamespaceChange, PUBLIC_SCHEMA, SearchPath, check_new_name, exists_error, missing_error, stored_name,
 };
+use model::rewritten_texts::RewrittenTexts;
 use model::schema::BATCH_CHANGES_MAX;
 use model::sequence_change::SequenceChange;
 use model::user_type::{TypeAlteration, TypeChange};
@@ -125,7 +126,7 @@ impl State {
         let access_before = self.access.clone();
         match change {
             NamespaceChange::Create { name, owner } => self.create_namespace(name, owner)?,
-            NamespaceChange::Rename { name, to } => self.rename_namespace(name, to, version)?,
+            NamespaceChange::Rename { name, to, texts } => self.rename_namespace(name, to, texts.as_ref(), version)?,
             NamespaceChange::Drop { name } => self.drop_namespace(name)?,
             NamespaceChange::CreateTemporary { name } => {
                 self.check_new_temporary_schema(name)?;
@@ -197,7 +198,7 @@ impl State {
         Ok(())
     }
 
-    fn rename_namespace(&mut self, name: &str, to: &str, version: u64) -> Result<()> {
+    fn rename_namespace(&mut self, name: &str, to: &str, texts: Option<&RewrittenTexts>, version: u64) -> Result<()> {
         self.schema_object(name).ok_or_else(|| missing_error(name))?;
         self.check_new_namespace(to)?;
         let refusal = |what: &str| {
@@ -217,6 +218,11 @@ impl State {
         let contents: Vec<String> = self.object_names().filter(is_inside).cloned().collect();
         if contents.len() > BATCH_CHANGES_MAX {
             return Err(refusal(&format!("a schema with more than {BATCH_CHANGES_MAX} objects")));
+        }
+        if let Some(texts) = texts {
+            let types = contents.iter().map(String::as_str).filter(|stored| self.schema.types.contains_key(*stored));
+            let types: Vec<&str> = types.collect();
+            self.schema.make_mut().rename_in_casts(&types, texts, version)?;
         }
         self.schema.make_mut().namespaces.named.insert(to.to_owned(), id);
         for stored in contents {

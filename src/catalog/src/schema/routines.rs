@@ -143,9 +143,9 @@ impl Schema {
 
     /// Lets the views that call a function follow its new name.
     fn rename_in_views(&mut self, name: &str, to: &str, texts: &RewrittenTexts, version: u64) {
+        self.rewrite_views(texts, version);
         let callers = self.views.values_mut().filter(|view| view.calls.iter().any(|called| called == name));
         for view in callers.map(Shared::make_mut) {
-            (view.text, view.version) = (texts.new_form(&view.text).unwrap_or(&view.text).to_owned(), version);
             view.calls.iter_mut().filter(|called| *called == name).for_each(|called| to.clone_into(called));
             view.calls.sort();
         }

@@ -221,7 +221,7 @@ impl State {
                         Schema::clone(schema).rename_label(name, rename, schema.version)?
                     }
                     TypeAlteration::Rename { texts: Some(texts), .. } => {
-                        Schema::clone(schema).rename_in_casts(name, texts, schema.version)?
+                        Schema::clone(schema).rename_in_casts(&[name], texts, schema.version)?
                     }
                     _ => {}
                 }
@@ -255,7 +255,7 @@ impl State {
                         self.schema.make_mut().rename_label(name, rename, version)?
                     }
                     TypeAlteration::Rename { texts: Some(texts), .. } => {
-                        self.schema.make_mut().rename_in_casts(name, texts, version)?
+                        self.schema.make_mut().rename_in_casts(&[name], texts, version)?
                     }
                     _ => {}
                 }

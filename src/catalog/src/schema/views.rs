@@ -5,6 +5,7 @@ use crate::access::Object;
 use crate::schema::Schema;
 use crate::shared::Shared;
 use crate::state::State;
+use model::rewritten_texts::RewrittenTexts;
 use model::schema::VIEW_DEPTH_MAX;
 use model::view_readers::{ReadersChange, ViewQuery};
 use model::{Code, Error, Result, View};
@@ -75,6 +76,7 @@ impl Schema {
                 listed.iter().map(|(name, it)| (name.as_str(), *it)).collect::<BTreeSet<_>>() == present.collect()
             }
             ReadersChange::Attach(listed) => listed.iter().all(|(name, _)| self.views.contains_key(name)),
+            ReadersChange::Rewrite(_) => return Ok(()),
         };
         if is_current && (self.tables.contains_key(relation) || self.views.contains_key(relation)) {
             return Ok(());
@@ -84,6 +86,7 @@ impl Schema {
 
     pub(super) fn change_readers(&mut self, relation: &str, change: &ReadersChange, version: u64) {
         match change {
+            ReadersChange::Rewrite(texts) => self.rewrite_views(texts, version),
             ReadersChange::Detach(listed) => {
                 for (name, _) in listed {
                     self.views.get_mut(name).into_iter().for_each(|it| it.make_mut().uses.retain(|it| it != relation));
@@ -98,6 +101,16 @@ impl Schema {
                         (view.text, view.columns, view.version) = (text, columns, version);
                     }
                 }
+            }
+        }
+    }
+
+    /// Gives the views the queries that they have after a rename.
+    pub(super) fn rewrite_views(&mut self, texts: &RewrittenTexts, version: u64) {
+        for view in self.views.values_mut() {
+            if let Some(text) = texts.new_form(&view.text).filter(|new| *new != view.text).map(str::to_owned) {
+                let view = view.make_mut();
+                (view.text, view.version) = (text, version);
             }
         }
     }

@@ -79,7 +79,7 @@ pub fn constraint_definition(call: &Call<'_>) -> Result<Value> {
         call.catalog
             .domain_checks()
             .find(|(known, ..)| *known == oid)
-            .map(|(.., check)| format!("CHECK ({})", check.program.text))
+            .map(|(.., check)| format!("CHECK ({})", call.catalog.text_with_schemas(&check.program.text)))
     };
     let of_trigger = || {
         let is_constraint = call.catalog.objects().triggers.get(&oid)?.trigger.is_constraint;

@@ -65,7 +65,7 @@ pub(super) fn add_to_pg_constraint(catalog: &Catalog, rows: &mut Rows) {
     for (oid, domain, check) in catalog.domain_checks() {
         row!(rows,
             oid: oid, conname: &check.name, contype: 'c', contypid: Type::of_user_type(&domain.name), confupdtype: ' ',
-            confdeltype: ' ', confmatchtype: ' ', conbin: &check.program.text,
+            confdeltype: ' ', confmatchtype: ' ', conbin: catalog.text_with_schemas(&check.program.text),
             connamespace: catalog.namespace_of(&domain.name),
         );
     }

@@ -22,6 +22,7 @@ mod labels;
 mod namespaces;
 mod new_column;
 pub(super) mod new_view;
+mod object_literals;
 mod older_formats;
 pub(super) mod preview;
 mod primary_keys;

@@ -2,7 +2,7 @@
 
 use crate::ddl::constraints::version_checked_batch;
 use crate::ddl::routines::{drop_table_with_functions, drop_with_callers};
-use crate::ddl::{extensions, user_types};
+use crate::ddl::{extensions, renamed_texts, user_types};
 use crate::parse::tokens::current_user::CURRENT_USER;
 use model::namespace::{NamespaceChange, PUBLIC_SCHEMA, exists_error, missing_error};
 use model::schema::BATCH_CHANGES_MAX;
@@ -24,7 +24,7 @@ enum Content {
 
 /// Builds the change of a schema without CASCADE. `user` is the caller.
 ///
-/// Errors: `AlreadyExists`, `NoSuchTable`; `InUse` if a stored cast names a type of a schema that is renamed.
+/// Errors: `AlreadyExists`, `NoSuchTable`; before format 26, `InUse` if a stored cast names a type of a renamed schema.
 pub(super) fn namespace_change(change: &NamespaceChange, schema: &dyn Schema, user: &str) -> Result<SchemaChange> {
     let mut change = change.clone();
     match &mut change {
@@ -43,9 +43,13 @@ pub(super) fn namespace_change(change: &NamespaceChange, schema: &dyn Schema, us
             }
         }
     }
-    if let NamespaceChange::Rename { name, .. } = &change {
+    if let NamespaceChange::Rename { name, to, texts } = &mut change {
         let types = names_in(name, schema.user_type_names(), schema);
-        types.iter().try_for_each(|ty| user_types::check_not_in_casts(ty, schema))?;
+        if schema.supports_format_26() {
+            *texts = Some(renamed_texts::with_schema_name(name, to, &types, schema)?);
+        } else {
+            types.iter().try_for_each(|ty| user_types::check_not_in_casts(ty, schema))?;
+        }
     }
     Ok(SchemaChange::Namespace(change))
 }

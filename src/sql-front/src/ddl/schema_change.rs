@@ -72,6 +72,7 @@ pub(crate) async fn run(
         Some(engine) => view_readers::with_readers(change.clone(), cascade, &schema, &**engine)?,
         None => change.clone(),
     };
+    let whole = super::renamed_texts::with_relation_name(whole, &*schema)?;
     let (whole, warnings) = super::body_readers::with_bodies(whole, &*schema)?;
     match cluster.change_schema(whole.clone(), deadline).await {
         Err(error)

@@ -8,17 +8,19 @@ use crate::ddl::function_calls::compile_default_in_place;
 use crate::ddl::renamed_texts;
 use crate::parse::parse_stored;
 use crate::parse::tokens::current_user::CURRENT_USER;
-use crate::program::parse_text;
 use crate::program::user_calls::parse_inlined;
+use crate::program::{parse_expression, parse_text};
 use crate::statement::Statement;
 use model::domain::Domain;
 use model::enums::Relabeling;
 use model::user_type::{TypeAlteration, TypeChange, UserType};
 use model::{Code, Error, Result, SchemaChange};
 use sql_cluster::Schema;
+use sql_syntax::extension_calls::{function_name_in_public_schema, plain_arguments};
+use sql_syntax::functions::is_callable_by_users;
 use sql_syntax::types::user_type_name;
 use sql_syntax::walk;
-use sqlparser::ast::{DataType, Expr, TableFactor};
+use sqlparser::ast::{Expr, TableFactor};
 
 /// Builds the schema change for an enum or a domain.
 ///
@@ -64,31 +66,48 @@ fn compile_default(domain: &mut Domain, schema: &dyn Schema) -> Result<()> {
 pub(super) fn check_not_in_casts(name: &str, schema: &dyn Schema) -> Result<()> {
     for view in schema.views() {
         if let Ok(Statement::Query(query)) = parse_stored(&view.text) {
-            walk::read(&query, &mut NoCastTo { name, relation: &view.name })?;
+            walk::read(&query, &mut NoCastTo { name, relation: &view.name, schema })?;
         }
     }
     for domain in schema.domains() {
         for program in programs_of_domain(&domain) {
-            walk::read(&parse_text(program), &mut NoCastTo { name, relation: &domain.name })?;
+            walk::read(&parse_text(program), &mut NoCastTo { name, relation: &domain.name, schema })?;
         }
     }
     for table in schema.table_names().into_iter().filter_map(|name| schema.table(&name)) {
         for program in programs_of_table(&table) {
-            walk::read(&parse_text(program), &mut NoCastTo { name, relation: &table.name })?;
-            walk::read(&parse_inlined(program), &mut NoCastTo { name, relation: &table.name })?;
+            walk::read(&parse_text(program), &mut NoCastTo { name, relation: &table.name, schema })?;
+            walk::read(&parse_inlined(program), &mut NoCastTo { name, relation: &table.name, schema })?;
+        }
+        for condition in table.triggers.iter().filter_map(|trigger| trigger.condition.as_ref()) {
+            walk::read(&parse_expression(condition), &mut NoCastTo { name, relation: &table.name, schema })?;
+        }
+    }
+    for routine in schema.routine_names().into_iter().filter_map(|name| schema.routine(&name)) {
+        for default in routine.parameters.iter().filter_map(|parameter| parameter.default_expression.as_ref()) {
+            walk::read(&parse_expression(default), &mut NoCastTo { name, relation: routine.sql_name(), schema })?;
         }
     }
     Ok(())
 }
 
+/// Returns the type and the operand of a cast that is written as a call: `mood('ok')`.
+pub(super) fn called_type<'e>(expr: &'e Expr, schema: &dyn Schema) -> Option<(String, &'e Expr)> {
+    let Expr::Function(call) = expr else { return None };
+    let ((name, _), arguments) = function_name_in_public_schema(&call.name).zip(plain_arguments(call))?;
+    let is_type = || schema.user_type(&name).is_some() && schema.routines_named(&name).is_empty();
+    (arguments.len() == 1 && !is_callable_by_users(&name) && is_type()).then(|| (name, arguments[0]))
+}
+
 struct NoCastTo<'a> {
     name: &'a str,
     relation: &'a str,
+    schema: &'a dyn Schema,
 }
 
 impl NoCastTo<'_> {
-    fn check(&self, target: &DataType) -> Result<()> {
-        if user_type_name(target).as_deref() != Some(self.name) {
+    fn check(&self, target: Option<String>) -> Result<()> {
+        if target.as_deref() != Some(self.name) {
             return Ok(());
         }
         let message = format!("the definition of \"{}\" has a cast to type \"{}\"", self.relation, self.name);
@@ -101,10 +120,13 @@ impl walk::ReadingVisitor for NoCastTo<'_> {
     fn enter_table(&mut self, factor: &TableFactor) -> Result<()> {
         let (TableFactor::Table { alias, .. } | TableFactor::Function { alias, .. }) = factor else { return Ok(()) };
         let columns = alias.iter().flat_map(|alias| &alias.columns);
-        columns.filter_map(|column| column.data_type.as_ref()).try_for_each(|target| self.check(target))
+        columns.filter_map(|column| column.data_type.as_ref()).try_for_each(|target| self.check(user_type_name(target)))
     }
 
     fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
-        if let Expr::Cast { data_type, .. } = expr { self.check(data_type) } else { Ok(()) }
+        self.check(match expr {
+            Expr::Cast { data_type, .. } => user_type_name(data_type),
+            _ => called_type(expr, self.schema).map(|(name, _)| name),
+        })
     }
 }

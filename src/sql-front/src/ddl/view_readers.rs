@@ -229,6 +229,7 @@ impl Readers<'_> {
             Effect::RenamesColumn { from, .. } if self.cannot_follow_rename(view, &contents, from)? => {
                 self.in_use_error(view, from, "renamed")
             }
+            Effect::Renames { .. } if self.schema.supports_format_26() => return Ok(false),
             Effect::Renames { .. } if contents.may_name(own_name) && view.text.to_lowercase().contains("regclass") => {
                 let message = format!("\"{own_name}\" cannot be renamed: view \"{}\" names it in a string", view.name);
                 Error::new(Code::InUse, message)

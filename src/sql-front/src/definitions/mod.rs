@@ -11,6 +11,7 @@ pub use crate::expand::views::for_binder::{ViewReader, check_for_binder};
 
 use crate::describe::{argument_types, describe, placeholder_types};
 use crate::parse::parse;
+use crate::program::parse_expression;
 use crate::queries::QueryEngine;
 use expressions::Printer;
 use model::namespace::SearchPath;
@@ -19,11 +20,9 @@ use names::NamePrinter;
 use pgcatalog::SqlFrontEnd;
 use postgres::types::Type;
 use sql_cluster::{Schema, TypeInference};
-use sql_syntax::dialect::PicodataDialect;
 use sql_syntax::extension_calls::set_public_prefix;
 use sql_syntax::printing::to_sql;
 use sqlparser::ast::Query;
-use sqlparser::parser::Parser;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,8 +74,7 @@ impl Drop for Planning {
 }
 
 fn print_text(text: &str, printer: &Printer<'_>) -> String {
-    let parsed = Parser::new(&PicodataDialect).try_with_sql(text).and_then(|mut parser| parser.parse_expr());
-    let Ok(mut expr) = parsed else { return text.to_owned() };
+    let Some(mut expr) = parse_expression(text) else { return text.to_owned() };
     let is_respelled = set_public_prefix(&mut expr, printer.names.qualifies_public).unwrap_or(false);
     let printed = printer.print(&expr);
     let is_respelled = printer.names.spell_out_schemas(&mut expr).unwrap_or(false) || is_respelled;
@@ -94,10 +92,10 @@ impl SqlFrontEnd for Definitions {
         print_text(text, &Printer { tables, is_qualified: true, is_pretty, names: self.names(qualifies_names) })
     }
 
-    fn print_parameter_default(&self, text: &str) -> String {
-        let parsed = Parser::new(&PicodataDialect).try_with_sql(text).and_then(|mut parser| parser.parse_expr());
-        let Ok(mut expr) = parsed else { return text.to_owned() };
-        let is_respelled = self.names(true).spell_out_schemas(&mut expr).unwrap_or(false);
+    fn print_with_schemas(&self, text: &str, qualifies_names: bool) -> String {
+        let Some(mut expr) = parse_expression(text) else { return text.to_owned() };
+        let has_public = set_public_prefix(&mut expr, qualifies_names).unwrap_or(false);
+        let is_respelled = self.names(true).spell_out_schemas(&mut expr).unwrap_or(false) || has_public;
         to_sql(expr).ok().filter(|_| is_respelled).unwrap_or_else(|| text.to_owned())
     }
 

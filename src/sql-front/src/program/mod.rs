@@ -328,7 +328,12 @@ fn steps_of(expr: &Expr, target: Option<ColumnType>, scope: Scope<'_>) -> Result
 
 /// Parses the text of a constraint or a default. Returns None if it is not an expression.
 pub(super) fn parse_text(program: &CompiledExpression) -> Option<Expr> {
-    Parser::new(&PicodataDialect).try_with_sql(&program.text).ok()?.parse_expr().ok()
+    parse_expression(&program.text)
+}
+
+/// Like `parse_text`, for any stored expression.
+pub(crate) fn parse_expression(text: &str) -> Option<Expr> {
+    Parser::new(&PicodataDialect).try_with_sql(text).ok()?.parse_expr().ok()
 }
 
 /// Errors: `LimitExceeded` for an expression with too many parts.

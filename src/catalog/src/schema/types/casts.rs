@@ -30,22 +30,20 @@ impl Schema {
         found
     }
 
+    /// Stores the texts that follow the rename of these types.
+    ///
     /// Errors: `SchemaChanged` if `texts` lacks one; those of `changeable_table`.
-    pub(super) fn rename_in_casts(&mut self, name: &str, texts: &RewrittenTexts, version: u64) -> Result<()> {
-        let mut is_complete = true;
+    pub(crate) fn rename_in_casts(&mut self, names: &[&str], texts: &RewrittenTexts, version: u64) -> Result<()> {
+        let mut missed = None;
         let mut rewrite = |old: &str| {
-            let new = if may_name_type(old, name) { texts.new_form(old) } else { Some(old) };
-            is_complete &= new.is_some();
+            let new = texts.new_form(old);
+            missed = missed.or_else(|| names.iter().find(|name| new.is_none() && may_name_type(old, name)));
             new.filter(|new| *new != old).map(str::to_owned)
         };
-        for view in self.views.values_mut() {
-            if let Some(text) = rewrite(&view.text) {
-                let view = view.make_mut();
-                (view.text, view.version) = (text, version);
-            }
-        }
+        self.views.values().for_each(|view| _ = rewrite(&view.text));
+        self.rewrite_views(texts, version);
         let tables = self.rewrite_expressions(version, &mut rewrite);
-        if !is_complete {
+        if let Some(name) = missed {
             return Err(changed_error(name));
         }
         tables.iter().try_for_each(|table| self.changeable_table(table).map(drop))

@@ -95,7 +95,7 @@ fn events_of<'c>(change: &'c SchemaChange, schema: &dyn Schema) -> Vec<Event<'c>
             return drop_views(vec![name], &views).1.into_iter().map(|name| (name.clone(), Effect::Drops)).collect();
         }
         // The catalog refuses to rename a schema that has views.
-        SchemaChange::Namespace(NamespaceChange::Rename { name, to }) => {
+        SchemaChange::Namespace(NamespaceChange::Rename { name, to, .. }) => {
             let moved = |table: String| {
                 let (namespace, own) = schema.split_name(&table);
                 (namespace == name).then(|| stored_name(to, own)).map(|to| (table.clone(), Effect::Renames { to }))

@@ -65,6 +65,7 @@ pub(crate) fn define_view(
 fn qualify(query: &mut Query, engine: &dyn QueryEngine, schema: &dyn Schema) -> Result<QualifiedQuery> {
     let qualified = engine.qualify(schema, query)?;
     function_tables::qualify_calls_in_from(query, schema)?;
+    super::object_literals::qualify(query, schema)?;
     // A relation of the catalog must keep its meaning when a user creates a table with the same name.
     walk_tables(query, |factor, table| {
         if let TableFactor::Table { name, .. } = factor

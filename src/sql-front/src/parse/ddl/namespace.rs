@@ -61,7 +61,7 @@ fn rename(source: &mut StatementParser) -> Result<SchemaStatement> {
     ["ALTER", "SCHEMA"].iter().try_for_each(|word| source.expect_word(word))?;
     let name = source.name()?.text;
     ["RENAME", "TO"].iter().try_for_each(|word| source.expect_word(word))?;
-    let change = NamespaceChange::Rename { name, to: source.name()?.text };
+    let change = NamespaceChange::Rename { name, to: source.name()?.text, texts: None };
     finish_statement(source, SchemaAction::Namespace { change, is_conditional: false, cascade: false })
 }
 

@@ -62,6 +62,22 @@ pub fn fold_case(ident: &ast::Ident) -> Name {
     Name { text, at: Position::of(ident.span.start) }
 }
 
+/// Returns the name before an alias that is a string, unless AS is between them. In `mood 'ok'` PostgreSQL reads a
+/// literal, and only the binder can tell. The tree has no AS, so the front end empties the span of a name before it.
+pub fn possible_literal_type<'a>(expr: &'a ast::Expr, alias: &ast::Ident) -> Option<&'a ast::Ident> {
+    use ast::Expr as E;
+    match expr {
+        _ if alias.quote_style != Some('\'') => None,
+        E::Identifier(name) => Some(name).filter(|name| name.span.start != name.span.end),
+        E::BinaryOp { right: last, .. }
+        | E::UnaryOp { expr: last, .. }
+        | E::Between { high: last, .. }
+        | E::IsDistinctFrom(_, last)
+        | E::IsNotDistinctFrom(_, last) => possible_literal_type(last, alias),
+        _ => None,
+    }
+}
+
 /// Whether a query has no clauses around its body, such as WITH, ORDER BY or LIMIT.
 pub fn has_only_body(query: &ast::Query) -> bool {
     query.limit_clause.is_none() && is_bare_but_for_limit(query)

@@ -14,7 +14,9 @@ def test_values_in_parentheses_are_the_source_of_an_insert(pair):
         [
             "INSERT INTO t (VALUES (1, '2021-03-04'), (2, DEFAULT))",
             "INSERT INTO compared.t AS x (VALUES (1), (3)) ON CONFLICT DO NOTHING RETURNING x.id",
-            "INSERT INTO t (id) (VALUES (4))",
+            "INSERT INTO t (id, day) (VALUES (4, DEFAULT))",
+            "INSERT INTO t (id) (VALUES (7)) UNION SELECT 8",
+            "INSERT INTO t WITH w AS (VALUES (9)), x AS (SELECT 1) SELECT * FROM w",
             "INSERT INTO t SELECT (VALUES (5))",
             "WITH added AS (INSERT INTO t (VALUES (6)) RETURNING id) TABLE added",
             "TABLE t ORDER BY id",
@@ -29,6 +31,7 @@ def test_values_in_parentheses_are_the_source_of_an_insert(pair):
         "SELECT * FROM (SELECT current_role, session_user) s",
         "WITH w AS (SELECT current_user) SELECT *, (SELECT current_role) FROM w",
         "INSERT INTO t VALUES (1) RETURNING current_user, id, current_role",
+        "SELECT DISTINCT ON (id) current_user, session_user::text FROM t",
         "TABLE v",
     ],
 )

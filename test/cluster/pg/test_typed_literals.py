@@ -32,5 +32,10 @@ def test_a_label_after_as_is_an_alias(pair):
 
 def test_the_value_of_a_domain_is_not_taken_for_an_alias(pair):
     execute_in_both(pair, "CREATE DOMAIN email AS text;\nCREATE TABLE people (id int PRIMARY KEY, email email)")
-    for query in "SELECT email 'a@b' FROM people", "SELECT email 'a@b' FROM people WHERE id = 1", "SELECT email 'a@b'":
+    for query in [
+        "SELECT email 'a@b'",
+        "SELECT email 'a@b' FROM people",
+        "SELECT email 'a@b' FROM people WHERE id = 1",
+        "INSERT INTO people VALUES (1) RETURNING email 'a@b'",
+    ]:
         assert outcome(pair[0], query) == "0A000"

@@ -31,30 +31,15 @@ pub fn output_name(written: &ast::Expr, bound: &Expr, subqueries: &[Subquery]) -
 }
 
 /// The parser reads the literal `mood 'ok'` as a column with an alias, and a column often has the name of its type.
-/// The front end has put an alias after AS in double quotes.
 pub fn refuse_literal_as_alias(item: &ast::SelectItem, catalog: &dyn Catalog) -> Result<()> {
     let ast::SelectItem::ExprWithAlias { expr, alias } = item else { return Ok(()) };
-    let name = last_name(expr).filter(|_| alias.quote_style == Some('\''));
+    let name = sql_syntax::possible_literal_type(expr, alias);
     let Some(name) = name.and_then(|name| catalog.type_in_search_path(&folded(name))) else { return Ok(()) };
     if matches!(catalog.user_type(&name), Some(Type::Enum(it)) if !it.labels.contains(&alias.value)) {
         return Ok(());
     }
     Err(unsupported("a literal after the name of an enum or a domain")
         .with_hint("write a cast, as in 'ok'::mood, or AS before an alias"))
-}
-
-/// The name with which an expression ends.
-fn last_name(written: &ast::Expr) -> Option<&ast::Ident> {
-    use ast::Expr as E;
-    match written {
-        E::Identifier(name) => Some(name),
-        E::BinaryOp { right: last, .. }
-        | E::UnaryOp { expr: last, .. }
-        | E::Between { high: last, .. }
-        | E::IsDistinctFrom(_, last)
-        | E::IsNotDistinctFrom(_, last) => last_name(last),
-        _ => None,
-    }
 }
 
 fn type_name(ty: &Type) -> String {

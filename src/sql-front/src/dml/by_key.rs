@@ -131,7 +131,9 @@ impl KeyedSelect {
                     columns.extend(table.visible_positions().map(named))
                 }
                 SelectItem::UnnamedExpr(expr) => columns.push(named(column_of(expr, &table, &qualifier)?)),
-                SelectItem::ExprWithAlias { expr, alias } => {
+                SelectItem::ExprWithAlias { expr, alias }
+                    if sql_syntax::possible_literal_type(expr, alias).is_none() =>
+                {
                     columns.push((fold_case(alias).text, column_of(expr, &table, &qualifier)?));
                 }
                 _ => return None,

@@ -71,6 +71,9 @@ impl Returning {
                 Some(at) => self.outputs.push(Output::Column { at, name: self.table.columns[at].name.clone() }),
                 None => self.add_computed(item, params),
             },
+            SelectItem::ExprWithAlias { expr, alias } if sql_syntax::possible_literal_type(expr, alias).is_some() => {
+                self.add_computed(item, params)
+            }
             SelectItem::ExprWithAlias { expr, alias } => match self.position(expr) {
                 Some(at) => self.outputs.push(Output::Column { at, name: fold_case(alias).text }),
                 None => self.add_computed(item, params),

@@ -236,7 +236,7 @@ pub(super) fn parse_tokens(
     tokens::fetch_counts::counts_to_limits(&mut tokens);
     tokens::similar_substrings::similar_to_from(&mut tokens);
     tokens::normal_forms::quote_forms(&mut tokens);
-    tokens::select_lists::quote_aliases(&mut tokens);
+    tokens::select_lists::mark_string_aliases(&mut tokens);
     move_set_columns(&mut tokens);
     make_arguments_positional(&mut tokens);
     tokens::column_definitions::add_aliases(&mut tokens);

@@ -274,7 +274,9 @@ fn projection(scope: &Scope, items: &[SelectItem]) -> Option<(Option<Projection>
     for item in items {
         let (expr, alias) = match item {
             SelectItem::UnnamedExpr(expr) => (expr, None),
-            SelectItem::ExprWithAlias { expr, alias } => (expr, Some(fold_case(alias).text)),
+            SelectItem::ExprWithAlias { expr, alias } if sql_syntax::possible_literal_type(expr, alias).is_none() => {
+                (expr, Some(fold_case(alias).text))
+            }
             _ => return None,
         };
         let column = scope.column(expr)?;

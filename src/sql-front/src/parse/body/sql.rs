@@ -128,6 +128,7 @@ impl BodyParser<'_> {
         }
         let mut tokens = self.with_plain_record_names(tokens);
         self.quote_keyword_names(&mut tokens);
+        current_user::name_output_columns(&mut tokens);
         let session_users: Vec<usize> = (0..tokens.len()).filter(|at| word_is(tokens.get(*at), SESSION_USER)).collect();
         current_user::replace_with_parameter(&mut tokens, self.found + 1);
         for at in session_users {

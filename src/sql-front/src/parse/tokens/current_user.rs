@@ -18,8 +18,9 @@ const BEFORE_TABLES: [&str; 8] = ["table", "view", "exists", "from", "join", "up
 /// Replaces each of these words with a placeholder numbered after the last parameter. Returns whether any was found.
 pub(crate) fn replace_with_parameter(tokens: &mut [TokenWithSpan], params_count: usize) -> bool {
     let creates_schema = word_is(tokens.first(), "create") && word_is(tokens.get(1), "schema");
-    let alters_table = word_is(tokens.first(), "alter") && word_is(tokens.get(1), "table");
-    let is_stored = alters_table || stores_expressions(tokens);
+    let is_alteration =
+        word_is(tokens.first(), "alter") && ["table", "domain"].iter().any(|kind| word_is(tokens.get(1), kind));
+    let is_stored = is_alteration || stores_expressions(tokens);
     if creates_schema || !is_stored && ABOUT_ROLES.iter().any(|word| word_is(tokens.first(), word)) {
         return false;
     }
@@ -31,7 +32,7 @@ pub(crate) fn replace_with_parameter(tokens: &mut [TokenWithSpan], params_count:
         }
         if is_stored {
             // The parser would take this synonym for a column.
-            let is_value = !alters_table || word_is(tokens.get(at - 1), "default") || !is_word(&tokens[at - 1]);
+            let is_value = !is_alteration || word_is(tokens.get(at - 1), "default") || !is_word(&tokens[at - 1]);
             if is_value && word_is(tokens.get(at), "current_role") {
                 tokens[at].token = Token::make_keyword("CURRENT_USER");
             }
@@ -66,8 +67,8 @@ pub(crate) fn name_output_columns(tokens: &mut Vec<TokenWithSpan>) {
     if (0..tokens.len()).all(|at| word_at(at).is_none()) {
         return;
     }
-    let items = select_lists::positions(tokens).into_iter().filter(|at| select_lists::is_whole_item(tokens, *at));
-    let aliases = items.filter_map(|at| Some((at + 1, word_at(at)?))).flat_map(|(after, word)| {
+    let items = select_lists::items_of_one_token(tokens).into_iter();
+    let aliases = items.filter_map(|(at, after)| Some((after, word_at(at)?))).flat_map(|(after, word)| {
         [Token::make_keyword("AS"), Token::make_word(word, Some('"'))].map(|token| (after, token))
     });
     TokenInsertions(aliases.collect()).insert_into(tokens);

@@ -29,18 +29,29 @@ fn ends_list(tokens: &[TokenWithSpan], at: usize) -> bool {
     let is_continued = ["distinct", "within", "as"].iter().any(|word| word_is(before, word))
         || before.is_some_and(|before| before.token == Token::Period);
     matches!(token.token, Token::RParen | Token::SemiColon | Token::EOF)
+        || word_is(Some(token), "with") && ["no", "data"].iter().any(|word| word_is(tokens.get(at + 1), word))
         || !is_continued && CLAUSES.iter().any(|word| word_is(Some(token), word))
 }
 
-/// Whether the token at `at`, which is in a list, is a whole item without an alias.
-pub(super) fn is_whole_item(tokens: &[TokenWithSpan], at: usize) -> bool {
-    let is_comma = |at: usize| tokens.get(at).is_some_and(|token| token.token == Token::Comma);
-    let is_first = ["select", "distinct", "all", "returning"].iter().any(|word| word_is(tokens.get(at - 1), word));
-    (is_first || is_comma(at - 1)) && (is_comma(at + 1) || ends_list(tokens, at + 1))
+/// Returns each item that is one token, perhaps with a cast to a type of one word, and has no alias: the position of
+/// that token, and the position after the item.
+pub(super) fn items_of_one_token(tokens: &[TokenWithSpan]) -> Vec<(usize, usize)> {
+    let is = |at: usize, expected: Token| tokens.get(at).is_some_and(|token| token.token == expected);
+    let (mut found, mut previous) = (Vec::new(), 0);
+    for at in positions(tokens) {
+        let is_first = ["select", "distinct", "all", "returning"].iter().any(|word| word_is(tokens.get(at - 1), word))
+            || is(at - 1, Token::RParen) && word_is(tokens.get(previous), "on");
+        let end = if is(at + 1, Token::DoubleColon) { at + 3 } else { at + 1 };
+        if (is_first || is(at - 1, Token::Comma)) && (is(end, Token::Comma) || ends_list(tokens, end)) {
+            found.push((at, end.min(tokens.len())));
+        }
+        previous = at;
+    }
+    found
 }
 
 /// Returns the positions of the tokens that are in such a list, and outside the parentheses of its items.
-pub(super) fn positions(tokens: &[TokenWithSpan]) -> Vec<usize> {
+fn positions(tokens: &[TokenWithSpan]) -> Vec<usize> {
     let (mut found, mut outer, mut is_in_list) = (Vec::new(), Vec::new(), false);
     for (at, token) in tokens.iter().enumerate() {
         match token.token {
@@ -53,17 +64,19 @@ pub(super) fn positions(tokens: &[TokenWithSpan]) -> Vec<usize> {
     found
 }
 
-/// Writes `AS 'name'` as `AS "name"`. The tree has no AS, and the binder must tell such an alias from the string in
-/// `SELECT mood 'ok'`, which PostgreSQL reads as a literal.
-pub(crate) fn quote_aliases(tokens: &mut [TokenWithSpan]) {
-    let is_alias =
-        |pair: &[TokenWithSpan]| matches!(pair[1].token, Token::SingleQuotedString(_)) && word_is(pair.first(), "as");
-    if !tokens.windows(2).any(is_alias) {
+/// Empties the span of the token before `AS 'name'`. The tree has no AS, and the binder must tell such an alias from the
+/// string in `SELECT mood 'ok'`, which PostgreSQL reads as a literal. See `sql_syntax::possible_literal_type`.
+pub(crate) fn mark_string_aliases(tokens: &mut [TokenWithSpan]) {
+    let is_alias = |rest: &[TokenWithSpan]| {
+        matches!(rest, [_, _, string, ..] if matches!(string.token, Token::SingleQuotedString(_)))
+            && word_is(rest.get(1), "as")
+    };
+    if !tokens.windows(3).any(is_alias) {
         return;
     }
     for at in positions(tokens) {
-        if let (true, Token::SingleQuotedString(name)) = (is_alias(&tokens[at - 1..=at]), &tokens[at].token) {
-            tokens[at].token = Token::make_word(name, Some('"'));
+        if is_alias(&tokens[at..]) {
+            tokens[at].span.end = tokens[at].span.start;
         }
     }
 }
@@ -74,17 +87,18 @@ mod tests {
     use crate::parse::scan::{TextLimits, scan};
 
     #[test]
-    fn only_the_aliases_of_outputs_are_quoted() {
+    fn only_the_aliases_of_outputs_are_marked() {
         for (written, expected) in [
-            ("SELECT a AS 'x' , b 'y' , ( SELECT 1 AS 'z' )", r#"SELECT a AS "x" , b 'y' , ( SELECT 1 AS "z" )"#),
-            ("SELECT a IS DISTINCT FROM b AS 'x'", r#"SELECT a IS DISTINCT FROM b AS "x""#),
-            ("DELETE FROM t RETURNING a AS 'x'", r#"DELETE FROM t RETURNING a AS "x""#),
-            ("COPY ( SELECT 1 ) TO STDOUT NULL AS 'x'", "COPY ( SELECT 1 ) TO STDOUT NULL AS 'x'"),
-            ("SELECT 1 ; CREATE FUNCTION f ( ) AS 'x'", "SELECT 1 ; CREATE FUNCTION f ( ) AS 'x'"),
+            ("SELECT a AS 'x', b 'y', (SELECT c AS 'z')", "a c"),
+            ("SELECT a IS DISTINCT FROM b AS 'x'", "b"),
+            ("DELETE FROM t RETURNING a AS 'x'", "a"),
+            ("COPY (SELECT 1) TO STDOUT NULL AS 'x'", ""),
+            ("SELECT 1; CREATE FUNCTION f() RETURNS int AS 'x'", ""),
         ] {
             let mut tokens = scan(written, &TextLimits::default()).unwrap().tokens;
-            quote_aliases(&mut tokens);
-            assert_eq!(tokens.iter().map(|it| it.token.to_string()).collect::<Vec<_>>().join(" "), expected);
+            mark_string_aliases(&mut tokens);
+            let marked = tokens.iter().filter(|it| it.span.start == it.span.end).map(|it| it.token.to_string());
+            assert_eq!(marked.collect::<Vec<_>>().join(" "), expected);
         }
     }
 }

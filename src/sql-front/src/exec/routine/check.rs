@@ -8,6 +8,7 @@ use crate::parse::template::select_expression;
 use crate::program::{AllowedSteps, compile_over_variables};
 use crate::rights;
 use crate::routine::Procedure;
+use crate::routine::typed::with_variable_casts;
 use crate::statement::Statement;
 use crate::submission::as_task_insert;
 use model::routine::{Routine, RoutineKind};
@@ -84,12 +85,19 @@ impl Execution<'_> {
                 inner.check_submission(statement, insert)?;
                 continue;
             }
-            match inner.explain(statement, false).await {
-                Err(error) if is_static_error(error.code) && !is_unexplainable(&error) => return Err(error),
-                _ => {}
+            // The value of an array, a JSON or an interval does not show its type, so a call adds casts.
+            if inner.check_plan(statement).await.is_err() {
+                inner.check_plan(&with_variable_casts(statement, &types, &params, &*self.cluster.schema())?).await?;
             }
         }
         Ok(())
+    }
+
+    async fn check_plan(&self, statement: &Statement) -> Result<()> {
+        match self.explain(statement, false).await {
+            Err(error) if is_static_error(error.code) && !is_unexplainable(&error) => Err(error),
+            _ => Ok(()),
+        }
     }
 }
 

@@ -52,6 +52,11 @@ pub(crate) struct Nesting {
 }
 
 impl Nesting {
+    /// PostgreSQL runs a referential action in a trigger of its own, which `pg_trigger_depth` counts.
+    pub fn within_referential_action(self) -> Self {
+        Self { triggers: self.triggers + 1, ..self }
+    }
+
     /// Errors: `LimitExceeded` beyond `NESTING_DEPTH_MAX`.
     fn within(self, routine: &Routine, entry: RoutineEntry) -> Result<Self> {
         if self.depth >= NESTING_DEPTH_MAX {

@@ -217,7 +217,8 @@ impl<'f> Firing<'f> {
             let need = RequiredRights { on, rights: Rights::UPDATE.with(Rights::DELETE) };
             cluster.admit(&|_| Ok(vec![need.clone()]))?;
         }
-        let inner = Execution { cluster: as_owner.as_ref().unwrap_or(execution.cluster), ..*execution };
+        let cluster = as_owner.as_ref().unwrap_or(execution.cluster);
+        let inner = Execution { cluster, nesting: execution.nesting.within_referential_action(), ..*execution };
         rows.sort_by(|a, b| compare_old_keys(&table, a, b));
         let triggers = EventTriggers::new(&TableEvent { table, event, assigned }, &*inner.cluster.schema());
         let mut action = Firing::new(&inner, self.group);

@@ -21,6 +21,8 @@ pub struct QueryRequest<'a> {
     pub query: Box<Query>,
     /// The maximum number of rows; exceeding it is `LimitExceeded`.
     pub rows_max: usize,
+    /// Set if only so many rows are read. Functions need not be called for others, which may then be missing.
+    pub rows_needed: Option<usize>,
     /// Memory that the query may take on each instance; more is `LimitExceeded`.
     pub memory_bytes_max: usize,
     /// The time by which the result has to be complete.

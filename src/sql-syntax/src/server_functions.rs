@@ -100,17 +100,27 @@ pub fn is_unexplainable(error: &Error) -> bool {
     error.code == Code::Unsupported && error.message.starts_with(UNEXPLAINABLE)
 }
 
-/// Whether a query calls a function with an effect, and reads no table.
+/// Whether a query calls a built-in function with an effect.
+pub fn has_side_effects(query: &Query) -> Result<bool> {
+    Finder::of(query).map(|found| found.has_effect)
+}
+
+/// Whether a query calls such a function, and reads no table.
 pub fn has_side_effects_without_from(query: &Query) -> Result<bool> {
-    let mut finder = Finder::default();
-    walk::read(query, &mut finder)?;
-    Ok(finder.has_effect && !finder.has_from)
+    Finder::of(query).map(|found| found.has_effect && !found.has_from)
 }
 
 #[derive(Default)]
 struct Finder {
     has_effect: bool,
     has_from: bool,
+}
+
+impl Finder {
+    fn of(query: &Query) -> Result<Self> {
+        let mut finder = Self::default();
+        walk::read(query, &mut finder).map(|()| finder)
+    }
 }
 
 impl walk::ReadingVisitor for Finder {

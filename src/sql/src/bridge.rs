@@ -74,6 +74,7 @@ impl EngineWithLimits {
             query: *request.query,
             params: Vec::new(),
             limits,
+            rows_needed: request.rows_needed,
             stop: request.stop,
             may_use_light,
             prefers_exact_products: request.prefers_exact_products,

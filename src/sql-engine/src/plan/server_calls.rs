@@ -23,7 +23,7 @@ pub mod sited;
 pub mod subqueries;
 pub mod unused;
 
-use crate::plan::semantics::materialize::reads_work_table;
+use crate::plan::semantics::materialize::{is_self_contained, reads_work_table};
 use crate::plan::unnest::{columns_read_by_subqueries, outer_columns_of, subquery_of};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -31,7 +31,9 @@ use datafusion::common::{Column, ScalarValue};
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Aggregate, Case, Expr, LogicalPlan, Projection, cast, lit};
+use datafusion::logical_expr::{
+    Aggregate, Case, Expr, FetchType, LogicalPlan, LogicalPlanBuilder, Projection, SkipType, cast, lit,
+};
 use generics::{Plan, Tree};
 use model::{Code, Error};
 use sql_functions::errors::to_datafusion_error;
@@ -178,6 +180,14 @@ fn with_added_columns(plan: LogicalPlan, added: Vec<Expr>) -> DfResult<LogicalPl
     Projection::try_new(exprs, Arc::new(plan)).map(LogicalPlan::Projection)
 }
 
+/// Returns a plan with at most `count` rows.
+pub fn first_rows(plan: LogicalPlan, count: usize) -> DfResult<LogicalPlan> {
+    match plan.max_rows() {
+        Some(rows_max) if rows_max <= count => Ok(plan),
+        _ => LogicalPlanBuilder::from(plan).limit(0, Some(count))?.build(),
+    }
+}
+
 /// Rebuilds a node on other inputs.
 pub fn with_inputs(node: LogicalPlan, inputs: Vec<LogicalPlan>) -> DfResult<LogicalPlan> {
     let mut inputs = inputs.into_iter();
@@ -221,19 +231,47 @@ pub struct LimitAbove {
     exists: bool,
     /// Whether it may leave rows of the node unread, as it cannot through a sort or an aggregate.
     stops_early: bool,
+    /// How many of the node's rows are read, if that is known before they are computed.
+    pub rows_needed: Option<usize>,
 }
 
 impl LimitAbove {
+    /// The state above a whole query. Its reader may stop early, but that refuses no call.
+    pub fn of_reader(rows_needed: Option<usize>) -> Self {
+        Self { rows_needed, ..Self::default() }
+    }
+
     /// Returns the state for the expressions and inputs of a node.
-    pub fn within(self, node: &LogicalPlan) -> Self {
-        match node {
-            LogicalPlan::Limit(limit) => Self { exists: true, stops_early: self.stops_early || limit.fetch.is_some() },
+    pub fn within(self, node: &LogicalPlan) -> DfResult<Self> {
+        let rows_needed = match node {
+            LogicalPlan::Limit(limit) => match (limit.get_skip_type()?, limit.get_fetch_type()?) {
+                (SkipType::Literal(skip), FetchType::Literal(fetch)) => {
+                    fetch.into_iter().chain(self.rows_needed).min().map(|count| count.saturating_add(skip))
+                }
+                _ => None,
+            },
+            LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => self.rows_needed,
+            _ => None,
+        };
+        // Clients write the largest BIGINT for "no limit", and the optimiser could not add an offset to that.
+        let rows_needed = rows_needed.filter(|count| u32::try_from(*count).is_ok());
+        // The rows of a correlated query are counted for each outer row.
+        let rows_needed = if rows_needed.is_some() && is_self_contained(node)? { rows_needed } else { None };
+        Ok(match node {
+            LogicalPlan::Limit(limit) => {
+                Self { exists: true, stops_early: self.stops_early || limit.fetch.is_some(), rows_needed }
+            }
             LogicalPlan::Sort(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) => {
-                Self { stops_early: false, ..self }
+                Self { stops_early: false, rows_needed, ..self }
             }
             LogicalPlan::Subquery(_) => Self::default(),
-            _ => self,
-        }
+            _ => Self { rows_needed, ..self },
+        })
+    }
+
+    /// Returns the state for the calls of the node itself, whose input has been cut to `rows_needed`.
+    pub fn for_own_calls(self) -> Self {
+        Self { stops_early: self.stops_early && self.rows_needed.is_none(), ..self }
     }
 
     /// Checks a call that `count` rows reach.

@@ -15,7 +15,7 @@ use crate::plan::server_calls::subqueries::{
     NumberedRows, is_unconditional_filter, replace_subqueries, subqueries_with_calls,
 };
 use crate::plan::server_calls::{
-    LimitAbove, check_not_recursive, is_interpreted, is_notify, is_server_call, is_set_config, may_write,
+    LimitAbove, check_not_recursive, first_rows, is_interpreted, is_notify, is_server_call, is_set_config, may_write,
     node_has_calls, plan_calls, sets_and_reads_setting, visible_columns, with_columns, with_inputs,
 };
 use crate::plan::unnest::lateral_subquery_of;
@@ -54,12 +54,13 @@ impl Engine {
         running: &mut RunningQuery,
         plan: LogicalPlan,
         caller: Option<&dyn FunctionCaller>,
+        rows_needed: Option<usize>,
     ) -> Result<LogicalPlan> {
         if !plan_calls(&plan, is_server_call) {
             return Ok(plan);
         }
         let mut maker = CallMaker { engine: self, running, caller };
-        maker.make_all(plan).await
+        maker.make_for_rows(plan, rows_needed).await
     }
 
     /// Like `run_first_parts`, for EXPLAIN of a plan with interpreted functions or `pg_notify`. Their calls stay in the plan.
@@ -78,7 +79,12 @@ struct CallMaker<'a> {
 
 impl CallMaker<'_> {
     /// Makes the calls of a query or a subquery, except those for which it needs an outer row.
-    fn make_all(&mut self, mut plan: LogicalPlan) -> BoxFuture<'_, Result<LogicalPlan>> {
+    fn make_all(&mut self, plan: LogicalPlan) -> BoxFuture<'_, Result<LogicalPlan>> {
+        self.make_for_rows(plan, None)
+    }
+
+    /// Like `make_all`, if only the first rows of the plan are read.
+    fn make_for_rows(&mut self, mut plan: LogicalPlan, needed: Option<usize>) -> BoxFuture<'_, Result<LogicalPlan>> {
         async move {
             if plan_calls(&plan, |call| is_interpreted(call) || is_sequence_call(call)) {
                 plan = self.inline_constants(plan).await?;
@@ -92,7 +98,7 @@ impl CallMaker<'_> {
             }) {
                 plan = place_calls(plan).map_err(from_datafusion_error)?;
             }
-            self.make_below(plan, LimitAbove::default()).await
+            self.make_below(plan, LimitAbove::of_reader(needed)).await
         }
         .boxed()
     }
@@ -121,10 +127,8 @@ impl CallMaker<'_> {
             if let Some((_, replacement)) = self.running.calls.subplans.iter().find(|(known, _)| *known == plan) {
                 return Ok(replacement.clone());
             }
-            let (limit, mut inputs) = (limit.within(&plan), Vec::new());
-            for input in plan.inputs() {
-                inputs.push(self.make_below(input.clone(), limit).await?);
-            }
+            let limit = limit.within(&plan).map_err(from_datafusion_error)?;
+            let inputs = self.make_in_inputs(&plan, limit).await?;
             let node = with_inputs(plan.clone(), inputs).map_err(from_datafusion_error)?;
             check_not_recursive(&node).map_err(from_datafusion_error)?;
             if !is_self_contained(&node).map_err(from_datafusion_error)? {
@@ -137,7 +141,7 @@ impl CallMaker<'_> {
                 LogicalPlan::Join(join) if has_calls && lateral_subquery_of(&join).is_some() => {
                     self.make_in_lateral(join, limit).await?
                 }
-                node => self.make_in_node(node, limit).await?,
+                node => self.make_in_node(node, limit.for_own_calls()).await?,
             };
             if is_volatile {
                 self.running.calls.subplans.push((plan, replacement.clone()));
@@ -145,6 +149,35 @@ impl CallMaker<'_> {
             Ok(replacement)
         }
         .boxed()
+    }
+
+    /// Returns the inputs of a node after their calls, without the rows for which PostgreSQL would make none.
+    async fn make_in_inputs(&mut self, node: &LogicalPlan, mut limit: LimitAbove) -> Result<Vec<LogicalPlan>> {
+        let (written, mut inputs) = (node.inputs(), Vec::new());
+        for (at, input) in written.iter().copied().enumerate() {
+            let Some(needed) = limit.rows_needed else {
+                inputs.push(self.make_below(input.clone(), limit).await?);
+                continue;
+            };
+            let is_skipped = needed == 0 && at > 0;
+            let made = match is_skipped && plan_calls(input, may_write) {
+                true => self.stored(input, &[])?,
+                false => self.make_below(input.clone(), limit).await?,
+            };
+            // The next branch of a UNION ALL runs only if this one has too few rows.
+            inputs.push(if needed > 0 && written[at + 1..].iter().any(|later| plan_calls(later, may_write)) {
+                let first = first_rows(made, needed).map_err(from_datafusion_error)?;
+                let CollectedRows { batches, reservation } = self.collect(&first).await?;
+                self.running.reservations.push(reservation);
+                limit.rows_needed = Some(needed.saturating_sub(batches.iter().map(RecordBatch::num_rows).sum()));
+                self.stored(&first, &batches)?
+            } else if is_skipped || matches!(node, LogicalPlan::Projection(_)) && node_has_calls(node) {
+                first_rows(made, needed).map_err(from_datafusion_error)?
+            } else {
+                made
+            });
+        }
+        Ok(inputs)
     }
 
     /// Makes the calls in the subqueries of a node that need no outer row.

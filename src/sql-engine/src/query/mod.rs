@@ -85,6 +85,8 @@ pub struct QueryInput<'a> {
     /// Values for the placeholders (`$1` and so on) that are still in the query.
     pub params: Vec<Value>,
     pub limits: Limits,
+    /// Set if only so many rows are read. Functions need not be called for others, which may then be missing.
+    pub rows_needed: Option<usize>,
     /// Cancels the query, even in the middle of a poll.
     pub stop: StopFlag,
     /// Whether the light executor may find some of the rows.
@@ -370,7 +372,7 @@ impl Engine {
             server_calls::check_explainable(&logical)?;
             let logical = match plan_calls(&logical, |call| is_interpreted(call) || is_notify(call)) {
                 true => self.keep_calls(&running, logical).await?,
-                false => self.run_first_parts(&mut running, logical, None).await?,
+                false => self.run_first_parts(&mut running, logical, None, None).await?,
             };
             let (logical, _domains) = self.decorrelate(&running, &logical).await?;
             let plan = self.physical_plan(&running, &logical, DistributionOptions { allow_broadcast: true }).await?;
@@ -500,7 +502,7 @@ impl Engine {
     ) -> Result<(QueryOutput, Arc<dyn ExecutionPlan>)> {
         let (logical, outputs) = self.logical_plan(running, input).await?;
         let declared = Arc::clone(logical.schema().inner());
-        let logical = self.run_first_parts(running, logical, input.caller).await?;
+        let logical = self.run_first_parts(running, logical, input.caller, input.rows_needed).await?;
         let (rows, plan) = self.execute(running, &logical, running.limits.rows_max).await?;
         let schema = types::with_type_marks_of(&declared, &plan.schema());
         let columns = result_columns(outputs, [&declared, &schema], &*running.site.schema);
@@ -558,12 +560,13 @@ impl Engine {
         running: &mut RunningQuery,
         plan: LogicalPlan,
         caller: Option<&dyn FunctionCaller>,
+        rows_needed: Option<usize>,
     ) -> Result<LogicalPlan> {
         let plan = self.with_light_rows(running, plan).await?;
         let plan = running.prepare_server_calls(plan).await?;
         let plan = self.materialize_shared_subplans(running, plan, caller).await?;
         let plan = self.inline_scalar_subqueries(running, plan).await?;
-        self.make_server_calls(running, plan, caller).await
+        self.make_server_calls(running, plan, caller, rows_needed).await
     }
 
     /// Runs the nondeterministic subplans that are read several times, and replaces them with their rows.
@@ -576,7 +579,7 @@ impl Engine {
         while let Some(part) = materialize::next_subplan(&plan).map_err(from_datafusion_error)? {
             running.share_read_views();
             let inner = self.inline_scalar_subqueries(running, part.plan.clone()).await?;
-            let inner = self.make_server_calls(running, inner, caller).await?;
+            let inner = self.make_server_calls(running, inner, caller, None).await?;
             let CollectedRows { batches, reservation: held } = self.execute_part(running, &inner, usize::MAX).await?;
             running.reservations.push(held);
             plan = part

@@ -54,7 +54,7 @@ impl Engine {
             running.share_read_views();
         }
         let declared = Arc::clone(logical.schema().inner());
-        let logical = self.run_first_parts(running, logical, input.caller).await?;
+        let logical = self.run_first_parts(running, logical, input.caller, input.rows_needed).await?;
         let (logical, _domains) = self.decorrelate(running, &logical).await?;
         let mut options = DistributionOptions { allow_broadcast: true };
         loop {

@@ -209,6 +209,7 @@ impl DmlExecution<'_> {
         QueryRequest {
             query,
             rows_max: self.limits.rows_max,
+            rows_needed: None,
             memory_bytes_max: self.memory_bytes_max,
             deadline: self.deadline,
             stop: self.stop.clone(),

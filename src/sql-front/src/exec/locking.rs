@@ -17,6 +17,7 @@ use crate::triggered::fires_triggers;
 use model::{Code, Error, LockMode, LockWait, PrivilegeTarget, RequiredRights, Result, Rights, Value, text};
 use sql_cluster::{LockRequest, Schema};
 use sql_syntax::literal;
+use sql_syntax::server_functions::has_side_effects;
 use sqlparser::ast::{Expr, Query};
 
 /// What a locking query does about rows that have changed since it read them.
@@ -80,6 +81,14 @@ fn may_call_interpreter(statement: &Statement, schema: &dyn Schema) -> bool {
     calls(statement, schema, &may_write)
 }
 
+fn may_have_side_effects(query: &Query, schema: &dyn Schema) -> Result<bool> {
+    let is_volatile = |name: &str| {
+        schema.routine(name).is_none_or(|it| schema.routines_named(it.sql_name()).iter().any(|it| it.is_volatile()))
+    };
+    Ok(has_side_effects(query)?
+        || schema.has_routines() && calls(&Statement::Query(Box::new(query.clone())), schema, &is_volatile))
+}
+
 fn calls(statement: &Statement, schema: &dyn Schema, is_wanted: &dyn Fn(&str) -> bool) -> bool {
     schema.has_routines()
         && required_rights(statement, schema).is_ok_and(|needs| reaches_routine(&needs, schema, is_wanted))
@@ -91,27 +100,37 @@ impl Execution<'_> {
         LockingQuery::new(query, names, &*self.executor.engine)
     }
 
-    /// Runs a query that has locking clauses, and none in its subqueries.
-    pub(super) async fn run_locking_query(&self, query: &Query) -> Result<TypedRows> {
+    /// Runs a query that has locking clauses, and none in its subqueries. Rows beyond `rows_needed` stay unlocked.
+    pub(super) async fn run_locking_query(&self, query: &Query, mut rows_needed: Option<usize>) -> Result<TypedRows> {
+        // Some calls are refused below a LIMIT.
+        if rows_needed.is_some() && may_have_side_effects(query, &*self.cluster.schema())? {
+            rows_needed = None;
+        }
         let rewritten = self.locking_query(query)?;
         if rewritten.needs_recheck {
             let statement = Statement::Query(Box::new(query.clone()));
-            let without_waits = Box::pin(self.drive_locking(&rewritten, OnChange::Fail));
+            let without_waits = Box::pin(self.drive_locking(&rewritten, rows_needed, OnChange::Fail));
             let in_snapshot = Box::pin(async {
                 let mut rewritten = self.locking_query(query)?;
                 self.materialize_subqueries(&mut rewritten.query).await?;
-                self.drive_locking(&rewritten, OnChange::Recheck).await
+                self.drive_locking(&rewritten, rows_needed, OnChange::Recheck).await
             });
             if let Some(set) = self.with_snapshot_if_contended(&statement, without_waits, in_snapshot).await? {
                 return Ok(set);
             }
         }
-        self.drive_locking(&rewritten, OnChange::RunAgain).await
+        self.drive_locking(&rewritten, rows_needed, OnChange::RunAgain).await
     }
 
-    async fn drive_locking(&self, query: &LockingQuery, on_change: OnChange) -> Result<TypedRows> {
+    async fn drive_locking(
+        &self,
+        query: &LockingQuery,
+        rows_needed: Option<usize>,
+        on_change: OnChange,
+    ) -> Result<TypedRows> {
         let (limit, offset) =
             (self.row_count(query.limit.as_ref()).await?, self.row_count(query.offset.as_ref()).await?);
+        let limit = limit.into_iter().chain(rows_needed).min();
         let (mut locking, mut step) =
             Locking::start(query.targets.clone(), query.is_ordered(), limit, offset.unwrap_or(0));
         if on_change != OnChange::RunAgain {

@@ -63,7 +63,7 @@ impl Execution<'_> {
         let Statement::Query(inner) = self.run_locking_subqueries(&inner).await?.unwrap_or(inner) else {
             return Err(Error::internal("a subquery is not a query"));
         };
-        self.run_locking_query(&inner).await.map_err(|error| match error.code {
+        self.run_locking_query(&inner, None).await.map_err(|error| match error.code {
             Code::NoSuchColumn | Code::NoSuchTable if error.hint.is_none() => error.with_hint(
                 "a subquery with a locking clause can refer to the outer query only in LATERAL, as table.column of \
                  the one item before it",

@@ -351,17 +351,31 @@ pub(super) struct Execution<'a> {
     pub(super) nesting: Nesting,
 }
 
+/// What is done with the rows that a statement returns.
+#[derive(Clone, Copy)]
+pub(super) struct RowConsumer<'c> {
+    /// The statement changes nothing unless this accepts the rows of its RETURNING.
+    pub check: RowCheck<'c>,
+    /// See `QueryRequest::rows_needed`.
+    pub rows_needed: Option<usize>,
+}
+
+impl RowConsumer<'_> {
+    /// Reads all rows, and accepts any.
+    pub const ANY: Self = Self { check: &|_| Ok(()), rows_needed: None };
+}
+
 impl Execution<'_> {
     pub(super) async fn execute_statement(&self, statement: &Statement) -> Result<StatementResult> {
-        self.execute_with_returning_check(statement, &|_| Ok(())).await
+        self.execute_for(statement, RowConsumer::ANY).await
     }
 
-    /// Executes a statement, which changes nothing unless `check` accepts the rows of its RETURNING.
-    pub(super) async fn execute_with_returning_check(
+    pub(super) async fn execute_for(
         &self,
         statement: &Statement,
-        check: RowCheck<'_>,
+        consumer: RowConsumer<'_>,
     ) -> Result<StatementResult> {
+        let RowConsumer { check, rows_needed } = consumer;
         // A CALL by an administrator needs no check here: a procedure's statements are authorized as they run.
         if !(self.cluster.is_admin() && matches!(statement, Statement::Call(_))) {
             self.admit_and_lock(statement).await?;
@@ -371,20 +385,18 @@ impl Execution<'_> {
         let statement = resolved.as_ref().unwrap_or(statement);
         match statement {
             Statement::Query(query) if !query.locks.is_empty() => {
-                self.run_locking_query(query).await.map(|(set, _)| StatementResult::Rows(set))
+                self.run_locking_query(query, rows_needed).await.map(|(set, _)| StatementResult::Rows(set))
             }
             Statement::Query(query) => {
                 if let Some(call) = self.plain_call(query) {
                     return Box::pin(self.run_plain_call(call)).await.map(StatementResult::Rows);
                 }
                 self.lock_fixed_keys(query).await?;
-                let query = self.bind_query(query).await?;
-                let Some(sink) = &self.context.row_sink else { return self.execute_query(query).await };
-                self.executor
-                    .engine
-                    .stream(self.cluster, self.query_request(query), &**sink)
-                    .await
-                    .map(StatementResult::Rows)
+                let request = QueryRequest { rows_needed, ..self.query_request(self.bind_query(query).await?) };
+                Ok(StatementResult::Rows(match &self.context.row_sink {
+                    Some(sink) => self.executor.engine.stream(self.cluster, request, &**sink).await?,
+                    None => self.collect_requested(request).await?.0,
+                }))
             }
             Statement::Explain { analyze, statement } => self.explain(statement, *analyze).await,
             Statement::Insert(insert) if is_task_insert(insert, &*self.cluster.schema()) => {
@@ -440,6 +452,7 @@ impl Execution<'_> {
         QueryRequest {
             query,
             rows_max: self.executor.limits.result_rows_max.min(self.context.rows_max),
+            rows_needed: None,
             memory_bytes_max: self.context.memory_bytes_max,
             deadline: self.deadline,
             stop: self.context.stop.clone(),
@@ -483,8 +496,12 @@ impl Execution<'_> {
     }
 
     async fn collect_rows(&self, query: Box<Query>) -> Result<TypedRows> {
+        self.collect_requested(self.query_request(query)).await
+    }
+
+    async fn collect_requested(&self, request: QueryRequest<'_>) -> Result<TypedRows> {
         let limits = &self.executor.limits;
-        let mut stream = self.executor.engine.query(self.cluster, self.query_request(query)).await?;
+        let mut stream = self.executor.engine.query(self.cluster, request).await?;
         let (mut rows, mut count) = (Vec::new(), 0);
         while let Some(more) = stream.next_encoded(&mut rows).await? {
             count += more;

@@ -73,6 +73,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
             query: *query,
             params: Vec::new(),
             limits,
+            rows_needed: None,
             stop: StopFlag::default(),
             may_use_light: false,
             prefers_exact_products: false,

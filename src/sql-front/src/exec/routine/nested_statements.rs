@@ -5,8 +5,8 @@
 
 use super::cached_plans::Template;
 use super::scope::is_catchable;
-use crate::dml::{KeyedSelect, RowCheck};
-use crate::exec::{Execution, is_transient, transaction};
+use crate::dml::KeyedSelect;
+use crate::exec::{Execution, RowConsumer, is_transient, transaction};
 use crate::parse::scan::scan;
 use crate::parse::word_is;
 use crate::statement::{SetConstraints, Statement};
@@ -31,13 +31,12 @@ pub(super) struct Nested<'n> {
     pub statement: &'n Statement,
     /// If it is given, `statement` only tells the kind of the statement, which must be a query or a change of rows.
     pub template: Option<Template<'n>>,
-    /// The statement changes nothing unless this accepts the rows of its RETURNING.
-    pub check: RowCheck<'n>,
+    pub consumer: RowConsumer<'n>,
 }
 
 impl<'n> Nested<'n> {
     pub fn plain(statement: &'n Statement) -> Self {
-        Self { statement, template: None, check: &|_| Ok(()) }
+        Self { statement, template: None, consumer: RowConsumer::ANY }
     }
 }
 
@@ -162,7 +161,7 @@ impl Execution<'_> {
         if !matches!(statement, Statement::Call(_)) {
             self.count_planning();
         }
-        Box::pin(self.execute_with_returning_check(statement, nested.check)).await
+        Box::pin(self.execute_for(statement, nested.consumer)).await
     }
 
     /// Runs a statement that only addresses keys without planning it, also on vinyl. Returns None for others.

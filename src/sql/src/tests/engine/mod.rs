@@ -99,6 +99,7 @@ pub fn input(sql: &str) -> QueryInput<'static> {
         query: parse(sql),
         params: Vec::new(),
         limits: limits(),
+        rows_needed: None,
         stop: StopFlag::default(),
         may_use_light: false,
         prefers_exact_products: false,

@@ -9,6 +9,7 @@ use super::record_types::Described;
 use super::{Interpreter, set_implicit_variables};
 use crate::body::datum::{Datum, Scalar, plain_type};
 use crate::body::{Action, Body, Expression, Source, Step, VariableType};
+use crate::exec::RowConsumer;
 use crate::expand::variables::{Environment, Expected};
 use crate::parse::body::parse_dynamic;
 use crate::routine::compiled::bind_statement;
@@ -62,7 +63,7 @@ impl Interpreter<'_> {
         let (statement, inputs) = self.bind_dynamic(&body, arguments)?;
         let kept = is_for_record.then(|| inputs.clone());
         let result =
-            self.execute_bound(&statement, inputs, &text, &|_| Ok(())).await.map_err(Error::without_position)?;
+            self.execute_bound(&statement, inputs, &text, RowConsumer::ANY).await.map_err(Error::without_position)?;
         Ok((result, kept.map(|inputs| self.describe(&statement, &inputs)).transpose()?.unwrap_or_default()))
     }
 

@@ -7,6 +7,7 @@ use super::Interpreter;
 use super::record_types::refined;
 use crate::body::Source;
 use crate::body::datum::RowType;
+use crate::exec::RowConsumer;
 use crate::names::{NameResolver, Relation};
 use crate::routine::formula::Inputs;
 use crate::statement::Statement;
@@ -28,7 +29,7 @@ impl Interpreter<'_> {
         let Statement::Query(mut query) = bound.tree.clone() else { return Ok(None) };
         let Some(table) = self.add_key(&mut query, &*self.schema()) else { return Ok(None) };
         let inputs = Inputs::read(&bound.reads.inputs, &self.variables, &self.style())?;
-        match self.execute_bound(&Statement::Query(query), inputs, &self.routine.body, &|_| Ok(())).await? {
+        match self.execute_bound(&Statement::Query(query), inputs, &self.routine.body, RowConsumer::ANY).await? {
             StatementResult::Rows(set) => {
                 let ty = refined(self.row_type(&set), &self.describe_bound(&bound, &bound.tree)?);
                 Ok(Some(((ty, set), table)))

@@ -7,7 +7,7 @@ use super::trees::{Evaluated, Parameters};
 use super::writes::with_computed_values;
 use crate::body::datum::{Datum, RowType};
 use crate::body::{Destination, Fragment, Source, Target};
-use crate::dml::RowCheck;
+use crate::exec::RowConsumer;
 use crate::exec::routine::cached_plans::Template;
 use crate::exec::routine::nested_statements::Nested;
 use crate::expand::overloads::resolve_procedure;
@@ -72,11 +72,11 @@ impl Interpreter<'_> {
         statement: &Statement,
         mut inputs: Inputs,
         text: &str,
-        check: RowCheck<'_>,
+        consumer: RowConsumer<'_>,
     ) -> Result<StatementResult> {
         let typed = self.typed(statement, &inputs)?;
         spell_long_arrays(&mut inputs);
-        self.execution_of(text, &inputs.values).execute_in_routine(Nested { check, ..Nested::plain(&typed) }).await
+        self.execution_of(text, &inputs.values).execute_in_routine(Nested { consumer, ..Nested::plain(&typed) }).await
     }
 
     /// Like `execute_bound`, with a cached plan if it can have one. `id` identifies the statement, and `build` copies it
@@ -98,7 +98,7 @@ impl Interpreter<'_> {
             _ => false,
         };
         let Some(id) = id.filter(|_| is_cacheable) else {
-            return Box::pin(self.execute_bound(&build(), inputs, &self.routine.body, nested.check)).await;
+            return Box::pin(self.execute_bound(&build(), inputs, &self.routine.body, nested.consumer)).await;
         };
         spell_long_arrays(&mut inputs);
         let execution = self.execution_of(&self.routine.body, &inputs.values);
@@ -128,7 +128,7 @@ impl Interpreter<'_> {
     async fn execute(
         &self,
         source: &Source,
-        check: RowCheck<'_>,
+        consumer: RowConsumer<'_>,
         is_for_record: bool,
     ) -> Result<(StatementResult, Described)> {
         match source {
@@ -139,9 +139,9 @@ impl Interpreter<'_> {
                 let result = if let Some(cursor) = self.compiled.body.positioned.get(&sql.id) {
                     let mut own = Box::new(build());
                     self.restrict_to_current_row(&mut own, *cursor, &mut inputs)?;
-                    Box::pin(self.execute_bound(&own, inputs, &self.routine.body, check)).await?
+                    Box::pin(self.execute_bound(&own, inputs, &self.routine.body, consumer)).await?
                 } else {
-                    let nested = Nested { check, ..Nested::plain(&bound.tree) };
+                    let nested = Nested { consumer, ..Nested::plain(&bound.tree) };
                     self.execute_cached(nested, bound.id, &computed, &build, inputs).await?
                 };
                 Ok((
@@ -158,7 +158,7 @@ impl Interpreter<'_> {
 
     /// Runs the statement of a loop or of a cursor.
     pub(super) async fn rows_of(&self, source: &Source, is_for_record: bool) -> Result<(RowType, RowSet)> {
-        match self.execute(source, &|_| Ok(()), is_for_record).await? {
+        match self.execute(source, RowConsumer::ANY, is_for_record).await? {
             (StatementResult::Rows(set), described) => Ok((refined(self.row_type(&set), &described), set)),
             _ => Err(no_result_error()),
         }
@@ -187,8 +187,11 @@ impl Interpreter<'_> {
             Destination::Nowhere | Destination::Discard => Ok(()),
         };
         let is_for_record = matches!(destination, Destination::Into { targets, .. } if self.takes_row_type(targets));
-        let (result, described) = self.execute(source, &check, is_for_record).await?;
+        let rows_needed = (statement.is_some_and(is_query) && self.reads_only_first_row(destination)).then_some(1);
+        let (result, described) =
+            self.execute(source, RowConsumer { check: &check, rows_needed }, is_for_record).await?;
         self.count_rows(statement, &result);
+        self.row_count = self.row_count.min(rows_needed.map_or(u64::MAX, |count| count as u64));
         if matches!(destination, Destination::Result) || statement.is_some_and(sets_found) {
             self.set_found(self.row_count > 0);
         }
@@ -210,6 +213,15 @@ impl Interpreter<'_> {
                 Err(error.with_hint("add INTO, or write PERFORM to discard the rows of a SELECT"))
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Whether PostgreSQL stops a query after its first row.
+    fn reads_only_first_row(&self, destination: &Destination) -> bool {
+        match destination {
+            Destination::Into { is_strict, .. } => !is_strict,
+            Destination::Result => !self.routine.returns.is_set() && self.routine.returns != Returns::Nothing,
+            Destination::Nowhere | Destination::Discard => false,
         }
     }
 

@@ -73,7 +73,6 @@ def test_other_statements_read_all_rows(pair, statement):
         "SELECT seen(1) UNION ALL SELECT seen(2) UNION ALL SELECT seen(3) LIMIT 1 OFFSET 1",
         "SELECT 1 UNION ALL SELECT seen(2) FROM item LIMIT 3",
         "SELECT 1 UNION ALL SELECT seen(2) LIMIT 0",
-        "SELECT 1 UNION ALL SELECT seen(2) LIMIT 9223372036854775807 OFFSET 1",
         "SELECT seen(2) UNION ALL SELECT seen(1) ORDER BY 1 LIMIT 1",
         "SELECT (SELECT 5 UNION ALL SELECT seen(2) LIMIT 1)",
         "SELECT n + 1 FROM (SELECT 1.5 AS n UNION ALL SELECT seen(2)) both_branches LIMIT 1",

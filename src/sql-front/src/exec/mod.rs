@@ -351,7 +351,7 @@ pub(super) struct Execution<'a> {
     pub(super) nesting: Nesting,
 }
 
-/// What is done with the rows that a statement returns.
+/// The reader of the rows that a statement returns.
 #[derive(Clone, Copy)]
 pub(super) struct RowConsumer<'c> {
     /// The statement changes nothing unless this accepts the rows of its RETURNING.

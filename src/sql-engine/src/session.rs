@@ -7,6 +7,7 @@ use crate::plan::physical::early_stop::StopAtLimits;
 use crate::plan::physical::partitions::CoalesceToOnePartition;
 use crate::plan::physical::sorts::PlaceSorts;
 use crate::plan::semantics::array_rules;
+use crate::plan::workarounds::large_limits::CutLargeLimits;
 use crate::plan::semantics::catalog_types;
 use crate::plan::semantics::date_input;
 use crate::plan::semantics::dialect;
@@ -131,6 +132,9 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     for rule in Optimizer::new().rules {
         if ["replace_distinct_aggregate", "eliminate_join", "optimize_projections"].contains(&rule.name()) {
             rules.push(Arc::new(HideFalseDependencies));
+        }
+        if rule.name() == "push_down_limit" {
+            rules.push(Arc::new(CutLargeLimits));
         }
         rules.push(match rule.name() {
             "push_down_filter" => Arc::new(GuardedFilterPushdown(rule)),

@@ -13,11 +13,13 @@
 //! | `constants`  | finds the calls that are made once, before the others                        |
 //! | `placement`  | moves conditions, sorts and limits below calls, and calls out of joins       |
 //! | `rounds`     | takes the next calls out of a node, and puts their rows and results back     |
+//! | `portions`   | finds the nodes that must take their rows a few at a time                    |
 //! | `subqueries` | makes a subquery with calls run for exactly the rows that reach it           |
 
 pub mod constants;
 pub mod early;
 pub mod placement;
+pub mod portions;
 pub mod rounds;
 pub mod sited;
 pub mod subqueries;
@@ -66,9 +68,22 @@ pub fn is_restricted(call: &ScalarFunction) -> bool {
     has_effect(call) && !is_notify(call) && !sited::is_sequence_call(call)
 }
 
+/// Whether it can be noticed how often a call is made.
+pub fn is_observable(call: &ScalarFunction) -> bool {
+    may_write(call) || has_effect(call) && !reads_setting(call)
+}
+
+pub fn reads_setting(call: &ScalarFunction) -> bool {
+    effect_of(call.name()) == Some(Effect::ReadSetting)
+}
+
+pub fn is_volatile_routine(call: &ScalarFunction) -> bool {
+    callee_of(&call.func).is_some_and(|callee| callee.is_volatile)
+}
+
 /// Whether a call is that of a volatile interpreted function or of `pg_notify`, or a sited one on a sequence.
 pub fn may_write(call: &ScalarFunction) -> bool {
-    is_notify(call) || sited::is_sequence_call(call) || callee_of(&call.func).is_some_and(|callee| callee.is_volatile)
+    is_notify(call) || sited::is_sequence_call(call) || is_volatile_routine(call)
 }
 
 /// Whether a call must be taken out of its plan.
@@ -129,34 +144,6 @@ pub fn node_has_calls(node: &LogicalPlan) -> bool {
     node.expressions().iter().any(has_calls)
 }
 
-pub fn is_set_config(call: &ScalarFunction) -> bool {
-    effect_of(call.name()) == Some(Effect::SetConfig)
-}
-
-/// Whether a select list or a condition may read a run-time parameter that it has set for an earlier row.
-pub fn sets_and_reads_setting(node: &LogicalPlan) -> DfResult<bool> {
-    let has_rows = |input: &&LogicalPlan| input.max_rows().is_none_or(|count| count > 1);
-    if !matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Filter(_)) || !node.inputs().iter().any(has_rows) {
-        return Ok(false);
-    }
-    // None stands for a computed name.
-    let (mut set, mut read) = (Vec::new(), Vec::new());
-    node.apply_exprs(&mut |expr| {
-        expr.apply(&mut |part| {
-            if let Expr::ScalarFunction(call) = part {
-                let name = || Some(call.args.first()?.as_literal()?.try_as_str()??.to_lowercase());
-                match effect_of(call.name()) {
-                    Some(Effect::SetConfig) => set.push(name()),
-                    Some(Effect::ReadSetting) => read.push(name()),
-                    _ => {}
-                }
-            }
-            Ok(TreeNodeRecursion::Continue)
-        })
-    })?;
-    Ok(set.iter().any(|set| read.iter().any(|read| set.is_none() || read.is_none() || set == read)))
-}
-
 /// Returns the columns that an expression reads, also through its subqueries.
 fn columns_read(expr: &Expr) -> DfResult<Vec<Column>> {
     let mut read = columns_read_by_subqueries(expr)?;
@@ -199,8 +186,9 @@ pub fn check_call_positions(plan: &LogicalPlan) -> DfResult<()> {
     plan.apply_deep(&mut |node| {
         if let LogicalPlan::Subquery(subquery) = node
             && let Some(name) = find_call_in_plan(&subquery.subquery, is_restricted)?
+            && !is_self_contained(&subquery.subquery)?
         {
-            return Err(misplaced_call_error(&name, "in a subquery within an expression, or in a lateral one"));
+            return Err(misplaced_call_error(&name, "in a correlated subquery"));
         }
         let Some(name) = called(node, is_restricted)? else { return Ok(TreeNodeRecursion::Continue) };
         match node {
@@ -225,7 +213,8 @@ pub fn check_not_recursive(node: &LogicalPlan) -> DfResult<()> {
     }
 }
 
-/// The effect of the LIMITs above a node. PostgreSQL would stop calling at a LIMIT, but here all rows come first.
+/// The effect of the LIMITs above a node. Where the number of needed rows is unknown, all rows come first, so the calls
+/// that PostgreSQL would stop at the LIMIT are refused.
 #[derive(Clone, Copy, Default)]
 pub struct LimitAbove {
     exists: bool,
@@ -251,10 +240,10 @@ impl LimitAbove {
                 _ => None,
             },
             LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => self.rows_needed,
+            LogicalPlan::Sort(sort) if placement::is_sorted_below(&sort.input, sort.expr.clone()) => self.rows_needed,
             _ => None,
         };
-        // Clients write the largest BIGINT for "no limit", and the optimiser could not add an offset to that.
-        let rows_needed = rows_needed.filter(|count| u32::try_from(*count).is_ok());
+        let rows_needed = rows_needed.map(|count| count.min(isize::MAX.unsigned_abs()));
         // The rows of a correlated query are counted for each outer row.
         let rows_needed = if rows_needed.is_some() && is_self_contained(node)? { rows_needed } else { None };
         Ok(match node {
@@ -271,13 +260,13 @@ impl LimitAbove {
 
     /// Returns the state for the calls of the node itself, whose input has been cut to `rows_needed`.
     pub fn for_own_calls(self) -> Self {
-        Self { stops_early: self.stops_early && self.rows_needed.is_none(), ..self }
+        if self.rows_needed.is_some() { Self::default() } else { self }
     }
 
     /// Checks a call that `count` rows reach.
     pub fn check_call(self, call: &Expr, count: usize) -> DfResult<()> {
         let Expr::ScalarFunction(call) = call else { return Ok(()) };
-        let is_limited = self.exists && is_restricted(call) || self.stops_early && may_write(call);
+        let is_limited = is_observable(call) && (self.stops_early || self.exists && is_restricted(call));
         if is_limited && count > 1 { Err(below_limit_error(&name_of(call))) } else { Ok(()) }
     }
 

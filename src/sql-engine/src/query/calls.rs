@@ -9,14 +9,15 @@ use crate::plan::scalar_subqueries::replace_with_values;
 use crate::plan::semantics::materialize::is_self_contained;
 use crate::plan::server_calls::constants::{constants_as_subqueries, without_calls_in_cells};
 use crate::plan::server_calls::placement::place_calls;
-use crate::plan::server_calls::rounds::{AddedColumn, Call, Round, next_round, passes_input_on, stored_rows};
+use crate::plan::server_calls::portions::Pipeline;
+use crate::plan::server_calls::rounds::{AddedColumn, Call, Round, STORED_PREFIX, Site, next_round, passes_input_on, stored_rows};
 use crate::plan::server_calls::sited::is_sequence_call;
 use crate::plan::server_calls::subqueries::{
-    NumberedRows, is_unconditional_filter, replace_subqueries, subqueries_with_calls,
+    NumberedRows, is_tested_for_rows, is_unconditional_filter, replace_subqueries, subqueries_with_calls,
 };
 use crate::plan::server_calls::{
-    LimitAbove, check_not_recursive, first_rows, is_interpreted, is_notify, is_server_call, is_set_config, may_write,
-    node_has_calls, plan_calls, sets_and_reads_setting, visible_columns, with_columns, with_inputs,
+    LimitAbove, check_not_recursive, first_rows, is_interpreted, is_observable, is_server_call,
+    node_has_calls, plan_calls, visible_columns, with_columns, with_inputs,
 };
 use crate::plan::unnest::lateral_subquery_of;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -27,9 +28,8 @@ use futures::future::BoxFuture;
 use model::{Error, Result};
 use sql_cluster::FunctionCaller;
 use sql_functions::errors::from_datafusion_error;
-use sql_functions::functions::interpreted::subject;
 use sql_functions::functions::server::{misplaced_call_error, result_field};
-use sql_syntax::server_functions::{Effect, SequenceFunction};
+use sql_syntax::server_functions::Effect;
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
@@ -40,9 +40,9 @@ pub(super) struct MadeCalls {
     stored_count: usize,
     /// The subplans with volatile calls, and their replacements. The copies that planning has made of a subplan must
     /// not repeat its calls.
-    subplans: Vec<(LogicalPlan, LogicalPlan)>,
+    pub subplans: Vec<(LogicalPlan, LogicalPlan)>,
     /// The sites of the volatile calls in these subplans.
-    sites: HashSet<usize>,
+    pub sites: HashSet<Site>,
     /// Whether the query runs for EXPLAIN, which takes no values from sequences.
     pub is_explained: bool,
 }
@@ -71,9 +71,9 @@ impl Engine {
     }
 }
 
-struct CallMaker<'a> {
-    engine: &'a Engine,
-    running: &'a mut RunningQuery,
+pub(super) struct CallMaker<'a> {
+    pub engine: &'a Engine,
+    pub running: &'a mut RunningQuery,
     caller: Option<&'a dyn FunctionCaller>,
 }
 
@@ -89,15 +89,7 @@ impl CallMaker<'_> {
             if plan_calls(&plan, |call| is_interpreted(call) || is_sequence_call(call)) {
                 plan = self.inline_constants(plan).await?;
             }
-            // The numbers of `nextval` follow ORDER BY.
-            if plan_calls(&plan, |call| {
-                is_interpreted(call)
-                    || is_notify(call)
-                    || is_set_config(call)
-                    || call.name() == SequenceFunction::Next.name()
-            }) {
-                plan = place_calls(plan).map_err(from_datafusion_error)?;
-            }
+            let plan = place_calls(plan).map_err(from_datafusion_error)?;
             self.make_below(plan, LimitAbove::of_reader(needed)).await
         }
         .boxed()
@@ -127,7 +119,13 @@ impl CallMaker<'_> {
             if let Some((_, replacement)) = self.running.calls.subplans.iter().find(|(known, _)| *known == plan) {
                 return Ok(replacement.clone());
             }
-            let limit = limit.within(&plan).map_err(from_datafusion_error)?;
+            let (needed, limit) = (limit.rows_needed, limit.within(&plan).map_err(from_datafusion_error)?);
+            if let Some(pipeline) = Pipeline::ending_with(&plan, needed.is_some()).map_err(from_datafusion_error)? {
+                let input = self.make_below(pipeline.input.clone(), limit).await?;
+                let replacement = self.make_in_portions(&pipeline, input, needed, limit).await?;
+                self.running.calls.subplans.push((plan, replacement.clone()));
+                return Ok(replacement);
+            }
             let inputs = self.make_in_inputs(&plan, limit).await?;
             let node = with_inputs(plan.clone(), inputs).map_err(from_datafusion_error)?;
             check_not_recursive(&node).map_err(from_datafusion_error)?;
@@ -135,7 +133,7 @@ impl CallMaker<'_> {
                 limit.check_correlated(&node).map_err(from_datafusion_error)?;
                 return self.make_in_subqueries(node).await;
             }
-            let is_volatile = plan_calls(&node, may_write);
+            let is_volatile = plan_calls(&node, is_observable);
             let has_calls = plan_calls(&node, is_server_call);
             let replacement = match node {
                 LogicalPlan::Join(join) if has_calls && lateral_subquery_of(&join).is_some() => {
@@ -160,12 +158,12 @@ impl CallMaker<'_> {
                 continue;
             };
             let is_skipped = needed == 0 && at > 0;
-            let made = match is_skipped && plan_calls(input, may_write) {
+            let made = match is_skipped && plan_calls(input, is_observable) {
                 true => self.stored(input, &[])?,
                 false => self.make_below(input.clone(), limit).await?,
             };
             // The next branch of a UNION ALL runs only if this one has too few rows.
-            inputs.push(if needed > 0 && written[at + 1..].iter().any(|later| plan_calls(later, may_write)) {
+            inputs.push(if needed > 0 && written[at + 1..].iter().any(|later| plan_calls(later, is_observable)) {
                 let first = first_rows(made, needed).map_err(from_datafusion_error)?;
                 let CollectedRows { batches, reservation } = self.collect(&first).await?;
                 self.running.reservations.push(reservation);
@@ -188,7 +186,8 @@ impl CallMaker<'_> {
         }
         let mut plans = Vec::with_capacity(subqueries.len());
         for subquery in subqueries {
-            let plan = self.make_all(subquery.subquery.as_ref().clone()).await?;
+            let needed = is_tested_for_rows(&node, &subquery).then_some(1);
+            let plan = self.make_for_rows(subquery.subquery.as_ref().clone(), needed).await?;
             plans.push((subquery, plan));
         }
         let node = replace_subqueries(node, &plans).map_err(from_datafusion_error)?;
@@ -196,77 +195,39 @@ impl CallMaker<'_> {
     }
 
     /// Makes the calls in the expressions of a node, round by round.
-    async fn make_in_node(&mut self, mut node: LogicalPlan, limit: LimitAbove) -> Result<LogicalPlan> {
+    pub async fn make_in_node(&mut self, mut node: LogicalPlan, limit: LimitAbove) -> Result<LogicalPlan> {
         if is_unconditional_filter(&node) {
             node = self.make_in_subqueries(node).await?;
         }
         if !node_has_calls(&node) {
             return Ok(node);
         }
-        let mut sites = Vec::new();
-        let node = match sets_and_reads_setting(&node).map_err(from_datafusion_error)? {
-            true => self.make_row_by_row(node, limit, &mut sites).await?,
-            false => self.make_rounds(node, limit, &mut sites).await?,
-        };
-        self.running.calls.sites.extend(sites);
-        Ok(node)
-    }
-
-    /// Makes all rounds for a row before those of the next. This takes several plans for each row.
-    async fn make_row_by_row(
-        &mut self,
-        node: LogicalPlan,
-        limit: LimitAbove,
-        sites: &mut Vec<usize>,
-    ) -> Result<LogicalPlan> {
-        let input = node.inputs().first().copied().cloned().ok_or_else(|| Error::internal("a call has no rows"))?;
-        let input = with_columns(input.clone(), visible_columns(&input)).map_err(from_datafusion_error)?;
-        let CollectedRows { batches, reservation } = self.collect(&input).await?;
-        let count = batches.iter().map(RecordBatch::num_rows).sum();
-        for call in next_round(&node, String::new()).map_err(from_datafusion_error)?.iter().flat_map(|it| &it.calls) {
-            limit.check_call(&call.expr, count).map_err(from_datafusion_error)?;
-        }
-        let (mut results, reserved) = (Vec::new(), self.running.reservations.len());
-        for row in batches.iter().flat_map(|batch| (0..batch.num_rows()).map(|at| batch.slice(at, 1))) {
-            let of_row =
-                with_inputs(node.clone(), vec![self.stored(&input, &[row])?]).map_err(from_datafusion_error)?;
-            let rest = self.make_rounds(of_row, limit, sites).await?;
-            let computed = self.collect(&rest).await?.batches;
-            let bytes = computed.iter().map(RecordBatch::get_array_memory_size).sum();
-            reservation.try_grow(bytes).map_err(from_datafusion_error)?;
-            results.extend(computed);
-            self.running.reservations.truncate(reserved);
-        }
-        self.running.reservations.push(reservation);
-        self.stored(&with_columns(node.clone(), visible_columns(&node)).map_err(from_datafusion_error)?, &results)
-    }
-
-    /// Returns a plan that reads these rows of another from memory.
-    fn stored(&mut self, plan: &LogicalPlan, batches: &[RecordBatch]) -> Result<LogicalPlan> {
-        let schema = plan.schema();
-        stored_rows(&self.new_name(), schema, schema.fields().len(), batches, &[]).map_err(from_datafusion_error)
-    }
-
-    /// Adds the sites of the calls to `sites`.
-    async fn make_rounds(
-        &mut self,
-        mut node: LogicalPlan,
-        limit: LimitAbove,
-        sites: &mut Vec<usize>,
-    ) -> Result<LogicalPlan> {
-        let columns = visible_columns(&node);
-        while let Some(round) = next_round(&node, self.new_name()).map_err(from_datafusion_error)? {
-            for callee in round.calls.iter().filter_map(Call::callee) {
-                if callee.site.is_some_and(|site| self.running.calls.sites.contains(&site)) {
-                    let error = misplaced_call_error(&subject(callee), "where the plan would repeat its calls");
-                    return Err(from_datafusion_error(error));
-                }
-                sites.extend(callee.site);
-            }
+        let (columns, mut sites) = (visible_columns(&node), Vec::new());
+        while let Some(round) = self.next_round(&node, &mut sites)? {
             let input = self.make_round(&round, limit).await?;
             node = round.finish(input).map_err(from_datafusion_error)?;
         }
+        self.running.calls.sites.extend(sites);
         if passes_input_on(&node) { with_columns(node, columns).map_err(from_datafusion_error) } else { Ok(node) }
+    }
+
+    /// Returns the next round of a node, and adds the sites of its calls to `sites`.
+    pub fn next_round(&mut self, node: &LogicalPlan, sites: &mut Vec<Site>) -> Result<Option<Round>> {
+        let round = next_round(node, self.new_name()).map_err(from_datafusion_error)?;
+        for call in round.iter().flat_map(|round| &round.calls) {
+            if call.site().is_some_and(|site| self.running.calls.sites.contains(&site)) {
+                let error = misplaced_call_error(&call.function_name(), "where the plan would repeat its calls");
+                return Err(from_datafusion_error(error));
+            }
+            sites.extend(call.site());
+        }
+        Ok(round)
+    }
+
+    /// Returns a plan that reads these rows of another from memory.
+    pub fn stored(&mut self, plan: &LogicalPlan, batches: &[RecordBatch]) -> Result<LogicalPlan> {
+        let schema = plan.schema();
+        stored_rows(&self.new_name(), schema, schema.fields().len(), batches, &[]).map_err(from_datafusion_error)
     }
 
     /// Returns the input that has the results of a round.
@@ -287,7 +248,7 @@ impl CallMaker<'_> {
     }
 
     /// Makes the calls of a round, unless an earlier run of the query has made them.
-    async fn results_of(
+    pub async fn results_of(
         &mut self,
         round: &Round,
         batches: &[RecordBatch],
@@ -367,13 +328,13 @@ impl CallMaker<'_> {
         self.make_all(plan).await
     }
 
-    async fn collect(&self, plan: &LogicalPlan) -> Result<CollectedRows> {
+    pub async fn collect(&self, plan: &LogicalPlan) -> Result<CollectedRows> {
         self.running.share_read_views();
         self.engine.execute_part(self.running, plan, usize::MAX).await
     }
 
     fn new_name(&mut self) -> String {
         self.running.calls.stored_count += 1;
-        format!("call:{}", self.running.calls.stored_count)
+        format!("{STORED_PREFIX}{}", self.running.calls.stored_count)
     }
 }

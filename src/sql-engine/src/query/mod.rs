@@ -6,6 +6,7 @@
 mod calls;
 mod interpreted_calls;
 mod light_rows;
+mod portions;
 mod rerun;
 mod sequence_calls;
 mod server_calls;

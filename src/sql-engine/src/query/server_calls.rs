@@ -26,7 +26,7 @@ impl RunningQuery {
             return Ok(plan);
         }
         let client = self.site.schema.client_session().map(|client| &**client);
-        let plan = early::with_settings(plan, client).map_err(from_datafusion_error)?;
+        let plan = early::with_settings(plan, client, !self.calls.is_explained).map_err(from_datafusion_error)?;
         self.make_early_sequence_calls(plan).await
     }
 

@@ -17,7 +17,7 @@ use crate::triggered::fires_triggers;
 use model::{Code, Error, LockMode, LockWait, PrivilegeTarget, RequiredRights, Result, Rights, Value, text};
 use sql_cluster::{LockRequest, Schema};
 use sql_syntax::literal;
-use sql_syntax::server_functions::has_side_effects;
+use sql_syntax::server_functions::{has_side_effects, takes_session_lock};
 use sqlparser::ast::{Expr, Query};
 
 /// What a locking query does about rows that have changed since it read them.
@@ -81,12 +81,11 @@ fn may_call_interpreter(statement: &Statement, schema: &dyn Schema) -> bool {
     calls(statement, schema, &may_write)
 }
 
-fn may_have_side_effects(query: &Query, schema: &dyn Schema) -> Result<bool> {
+fn calls_volatile_routine(query: &Query, schema: &dyn Schema) -> bool {
     let is_volatile = |name: &str| {
         schema.routine(name).is_none_or(|it| schema.routines_named(it.sql_name()).iter().any(|it| it.is_volatile()))
     };
-    Ok(has_side_effects(query)?
-        || schema.has_routines() && calls(&Statement::Query(Box::new(query.clone())), schema, &is_volatile))
+    schema.has_routines() && calls(&Statement::Query(Box::new(query.clone())), schema, &is_volatile)
 }
 
 fn calls(statement: &Statement, schema: &dyn Schema, is_wanted: &dyn Fn(&str) -> bool) -> bool {
@@ -101,11 +100,7 @@ impl Execution<'_> {
     }
 
     /// Runs a query that has locking clauses, and none in its subqueries. Rows beyond `rows_needed` stay unlocked.
-    pub(super) async fn run_locking_query(&self, query: &Query, mut rows_needed: Option<usize>) -> Result<TypedRows> {
-        // Some calls are refused below a LIMIT.
-        if rows_needed.is_some() && may_have_side_effects(query, &*self.cluster.schema())? {
-            rows_needed = None;
-        }
+    pub(super) async fn run_locking_query(&self, query: &Query, rows_needed: Option<usize>) -> Result<TypedRows> {
         let rewritten = self.locking_query(query)?;
         if rewritten.needs_recheck {
             let statement = Statement::Query(Box::new(query.clone()));
@@ -138,6 +133,12 @@ impl Execution<'_> {
         }
         let (mut types, calls) = (Vec::new(), self.context.call.effects.mark());
         let skips = query.targets.iter().any(|target| target.wait == LockWait::SkipLocked);
+        // With SKIP LOCKED, a routine that writes is refused below.
+        let schema = self.cluster.schema();
+        if limit.is_some() && (has_side_effects(&query.query)? || !skips && calls_volatile_routine(&query.query, &*schema)) {
+            step = locking.use_exact_window();
+        }
+        let mut has_run = false;
         loop {
             if skips && calls.has_writes() {
                 // The query has also called them for rows that it will not return.
@@ -146,6 +147,11 @@ impl Execution<'_> {
             }
             step = match step {
                 Step::Query(limit) => {
+                    if std::mem::replace(&mut has_run, true) && limit.is_some() && takes_session_lock(&query.query)? {
+                        let message = "the query met a locked or changed row, and cannot take its advisory locks again";
+                        let hint = "use the advisory locks of transactions, or lock the rows in a subquery";
+                        return Err(Error::new(Code::Conflict, message).with_hint(hint));
+                    }
                     calls.undo_writes(&**self.cluster, self.deadline).await?;
                     let limit = limit.map(|limit| literal::expression(&Value::Integer(limit as i64)));
                     let (set, found) = self.rows_of(&query.with_limit(limit)).await?;

@@ -51,6 +51,8 @@ pub struct Locking {
     /// LIMIT plus OFFSET: skipped rows are locked too.
     needed: usize,
     window: Option<usize>,
+    /// Whether the query must read no candidate that it does not need.
+    is_window_exact: bool,
     /// The last result of the query.
     columns: ResultColumns,
     bytes: Vec<u8>,
@@ -79,6 +81,7 @@ impl Locking {
             offset,
             needed: needed.unwrap_or(usize::MAX),
             window,
+            is_window_exact: false,
             columns: ResultColumns::default(),
             bytes: Vec::new(),
             candidates: Vec::new(),
@@ -95,6 +98,13 @@ impl Locking {
 
     fn query(&self) -> Step {
         Step::Query(self.window.map(|window| window.min(i64::MAX as usize)))
+    }
+
+    /// Leaves out the spare candidates, for a query whose calls have effects for each. Returns the first step anew.
+    pub fn use_exact_window(&mut self) -> Step {
+        self.is_window_exact = true;
+        self.window = self.window.map(|_| self.needed);
+        self.query()
     }
 
     /// Makes changed rows lead to `Step::Recheck` instead of another `Step::Query`.
@@ -224,7 +234,10 @@ impl Locking {
             return self.query();
         }
         if wanted.len() < self.needed && !self.is_complete {
-            self.window = self.window.map(|window| window.saturating_mul(WINDOW_GROWTH));
+            self.window = self.window.map(|window| match self.is_window_exact {
+                true => window.saturating_add(self.needed - wanted.len()),
+                false => window.saturating_mul(WINDOW_GROWTH),
+            });
             return self.query();
         }
         let mut set = RowSet { columns: self.columns.clone(), rows: Vec::new(), count: 0 };

@@ -71,6 +71,13 @@ impl FunctionMemory {
         self.budget.run(step).map_err(super::budget_error)?
     }
 
+    /// Evaluates expressions outside a plan, and charges their results to this account.
+    pub fn evaluate<T>(self: &Arc<Self>, step: impl FnOnce() -> T) -> T {
+        let result = with_account(self, step);
+        self.sweep_if_due();
+        result
+    }
+
     /// Tracks a result for as long as it is in use. Errors: `LimitExceeded`.
     fn track(&self, result: &ArrayRef) -> DfResult<()> {
         if size_of(result).total() <= SHORT_BYTES {

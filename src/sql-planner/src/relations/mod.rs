@@ -27,7 +27,7 @@ use datafusion::logical_expr::{
 };
 use model::Value;
 use scalar::{ColumnId, Expr, Type};
-use sql_engine::planning::outer_columns_of;
+use sql_engine::planning::{depends_on_row_order, outer_columns_of};
 use sql_syntax::SECURITY_BARRIER_ALIAS;
 use std::sync::Arc;
 
@@ -84,7 +84,11 @@ impl Planner<'_> {
 
     fn step(&mut self, rows: Rows, step: &Step) -> DfResult<Rows> {
         match step {
-            Step::Filter(condition) => Ok(Rows { plan: self.filter(rows.plan, condition)?, ..rows }),
+            Step::Filter(condition) => {
+                let condition = self.lower_condition(condition, rows.plan.schema())?.expr;
+                let order = if depends_on_row_order(&condition) { &rows.order[..] } else { &[] };
+                Ok(Rows { plan: filtered(self.sorted(rows.plan, order)?, condition)?, ..rows })
+            }
             Step::Compute(values) => Ok(Rows { plan: self.compute(rows.plan, values)?, ..rows }),
             Step::Mark(column) if !self.query.columns[column.0].is_used => Ok(rows),
             Step::Mark(column) => {

@@ -3,7 +3,7 @@
 //!
 //! | calls                                   | if                                                                  |
 //! |-----------------------------------------|---------------------------------------------------------------------|
-//! | `current_setting`                       | the plan does not call `set_config`                                 |
+//! | `current_setting`                       | the plan does not call `set_config`, and no function precedes it    |
 //! | `currval` and `lastval`                 | the plan has no other function on sequences                         |
 //! | all functions on sequences              | each call is certain to be made once, as in a SELECT without FROM   |
 //!
@@ -11,7 +11,7 @@
 
 use super::constants::is_lazy;
 use super::sited::{is_sited, sequence_function, site_of};
-use super::{is_interpreted, may_write, plan_calls};
+use super::{is_volatile_routine, plan_calls, reads_setting};
 use crate::plan::replace::rewrite_expressions;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -21,7 +21,7 @@ use datafusion::logical_expr::{Expr, FetchType, LogicalPlan, lit};
 use generics::{Plan, Tree};
 use postgres::session::ClientSession;
 use sql_functions::functions::session::{self, FIND_SETTING, TERMINATOR};
-use sql_syntax::server_functions::{READ_SETTING, SET_CONFIG, SequenceFunction};
+use sql_syntax::server_functions::{SET_CONFIG, SequenceFunction};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A call of a function on sequences.
@@ -66,7 +66,7 @@ pub fn are_early(plan: &LogicalPlan, uses: &BTreeMap<u64, SequenceUse>) -> DfRes
     collect_certain(plan, &mut certain)?;
     if uses.keys().all(|site| certain.contains(site)) {
         // A user's function may use the same sequences between two of the calls.
-        return Ok(!plan_calls(plan, |call| is_interpreted(call) && may_write(call)));
+        return Ok(!plan_calls(plan, is_volatile_routine));
     }
     let only_reads = uses.values().all(|it| matches!(it.function, SequenceFunction::Current | SequenceFunction::Last));
     Ok(only_reads && !has_limit_zero(plan)?)
@@ -122,19 +122,46 @@ pub fn with_results(plan: LogicalPlan, results: &BTreeMap<u64, Option<i64>>) -> 
     })
 }
 
+/// Adds the sites of the calls in the select lists that come after a user's volatile function, which may set parameters.
+/// Conditions are left out, so that they can choose an index, for which PostgreSQL also reads a parameter once.
+fn collect_after_routines(plan: &LogicalPlan, sites: &mut BTreeSet<u64>) -> DfResult<()> {
+    if matches!(plan, LogicalPlan::Subquery(_) | LogicalPlan::RecursiveQuery(_))
+        || !plan_calls(plan, is_volatile_routine)
+    {
+        return Ok(());
+    }
+    if let LogicalPlan::Projection(list) = plan {
+        for item in &list.expr {
+            item.apply(&mut |part| {
+                if let Expr::ScalarFunction(call) = part {
+                    sites.extend(site_of(call));
+                }
+                Ok(TreeNodeRecursion::Continue)
+            })?;
+        }
+    }
+    plan.inputs().into_iter().try_for_each(|input| collect_after_routines(input, sites))
+}
+
 /// Replaces the calls of `current_setting` with expressions that need no session, unless their order matters.
-pub fn with_settings(plan: LogicalPlan, client: Option<&ClientSession>) -> DfResult<LogicalPlan> {
-    let reads_setting = |call: &ScalarFunction| is_sited(call) && call.name() == READ_SETTING;
-    if !plan_calls(&plan, reads_setting) || plan_calls(&plan, |call| call.name() == SET_CONFIG) {
+/// `calls_routines` is false for a plan that is only shown.
+pub fn with_settings(plan: LogicalPlan, client: Option<&ClientSession>, calls_routines: bool) -> DfResult<LogicalPlan> {
+    let has_some = plan_calls(&plan, |call| is_sited(call) && reads_setting(call));
+    if !has_some || plan_calls(&plan, |call| call.name() == SET_CONFIG) {
         return Ok(plan);
     }
+    let mut late = BTreeSet::new();
+    if calls_routines {
+        collect_after_routines(&plan, &mut late)?;
+    }
+    let is_early = |call: &ScalarFunction| reads_setting(call) && site_of(call).is_some_and(|it| !late.contains(&it));
     let find = session::functions().into_iter().find(|function| function.name() == FIND_SETTING);
     let show = |name: &str| client?.variables().show(name).ok();
     let item = |name: &String| Some(format!("{name}{TERMINATOR}{}{TERMINATOR}", show(name)?));
     let text = |text: String| lit(ScalarValue::Utf8View(Some(text)));
     rewrite_expressions(plan, &|expr, _| {
         let Expr::ScalarFunction(call) = expr else { return Ok(None) };
-        let ([name, missing_ok], true) = (&call.args[..], reads_setting(call)) else { return Ok(None) };
+        let ([name, missing_ok], true) = (&call.args[..], is_early(call)) else { return Ok(None) };
         let names = match name.as_literal().and_then(|name| name.try_as_str().flatten()) {
             Some(name) => match show(name) {
                 Some(value) if missing_ok.as_literal().is_some_and(|it| !it.is_null()) => return Ok(Some(text(value))),

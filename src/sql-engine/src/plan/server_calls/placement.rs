@@ -5,6 +5,7 @@
 //! |-------------------------------------------|---------------------------------------------------------------|
 //! | a condition without calls                 | a filter below the calls, as far as security barriers allow   |
 //! | ORDER BY or LIMIT above a select list     | the same below its calls                                      |
+//! | ORDER BY above a condition that locks     | also a sort below it, so that a LIMIT can stop the calls      |
 //! | `a.x = f(b.y)` in a join                  | `f(b.y)` as a column of `b`, so that the join has a key       |
 //! | another call in ON of an inner join       | a filter above the join                                       |
 //! | another call in ON of a one-sided join    | a lateral join with a filtered subquery                       |
@@ -13,7 +14,7 @@
 
 use super::unused::drop_unread_calls;
 use super::{
-    columns_read, has_calls, has_effect, is_server_call, may_write, node_has_calls, plan_calls, with_added_columns,
+    called, columns_read, has_calls, has_effect, is_observable, is_restricted, is_server_call, may_write, node_has_calls, plan_calls, with_added_columns,
     with_columns, with_inputs,
 };
 use crate::plan::distinct_on::SplitDistinctOn;
@@ -38,7 +39,7 @@ use std::sync::Arc;
 pub fn place_calls(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let plan = plan.transform_down(&mut split_distinct_on)?.data;
     let plan = sink(drop_unread_calls(plan, None)?, Vec::new())?;
-    let plan = plan.transform_down(&mut sort_first)?.data;
+    let plan = plan.transform_down(&mut sort_first)?.data.transform_up(&mut sort_before_locks)?.data;
     Ok(plan.transform_down(&mut limit_first)?.data)
 }
 
@@ -250,10 +251,7 @@ fn sort_first(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     let Some(upper) = upper else { return Ok(Transformed::no(node)) };
     let mut sorted = Vec::new();
     for input in upper.inputs() {
-        let mut expr = sort.expr.clone();
-        for key in &mut expr {
-            key.expr = in_terms_of_input(std::mem::take(&mut key.expr), &upper, input)?;
-        }
+        let expr = keys_of_input(sort.expr.clone(), &upper, input)?;
         sorted.push(LogicalPlan::Sort(Sort { expr, input: Arc::new(input.clone()), fetch: sort.fetch }));
     }
     // A subquery becomes a join, which does not keep the order of the rows.
@@ -313,20 +311,62 @@ fn limits_calls(plan: &LogicalPlan) -> bool {
     }
 }
 
-fn is_sorted_below(plan: &LogicalPlan, keys: Vec<SortExpr>) -> bool {
+/// Whether the rows of a plan come from a sort by these keys, through nodes that only compute or filter them.
+pub(super) fn is_sorted_below(plan: &LogicalPlan, keys: Vec<SortExpr>) -> bool {
     let input = match plan {
+        // Each sort may have its own columns for computed keys.
+        LogicalPlan::Sort(sort) if let LogicalPlan::Projection(list) = &*sort.input => {
+            let computed = |keys| keys_of_input(keys, &sort.input, &list.input).ok();
+            return computed(keys).is_some_and(|keys| computed(sort.expr.clone()) == Some(keys));
+        }
         LogicalPlan::Sort(sort) => return sort.expr == keys,
+        LogicalPlan::Filter(filter) => &filter.input,
         LogicalPlan::Projection(list) => &list.input,
         LogicalPlan::SubqueryAlias(alias) => &alias.input,
         _ => return false,
     };
-    let below = |key: SortExpr| Ok(SortExpr { expr: in_terms_of_input(key.expr, plan, input)?, ..key });
-    keys.into_iter().map(below).collect::<DfResult<_>>().is_ok_and(|keys| is_sorted_below(input, keys))
+    keys_of_input(keys, plan, input).is_ok_and(|keys| is_sorted_below(input, keys))
 }
 
-/// Moves a LIMIT below the select list that it reads.
+fn keys_of_input(keys: Vec<SortExpr>, node: &LogicalPlan, input: &LogicalPlan) -> DfResult<Vec<SortExpr>> {
+    keys.into_iter().map(|key| Ok(SortExpr { expr: in_terms_of_input(key.expr, node, input)?, ..key })).collect()
+}
+
+/// Repeats a sort below the conditions with advisory locks that it reads. A queue that takes its next job by
+/// `WHERE pg_try_advisory_lock(id) ORDER BY id LIMIT 1` expects the order of an index, and one lock.
+fn sort_before_locks(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
+    if let LogicalPlan::Sort(sort) = &node
+        && !is_sorted_below(&sort.input, sort.expr.clone())
+        && let Some(input) = with_sort_below_locks(&sort.input, sort.expr.clone(), false)?
+    {
+        return with_inputs(node, vec![input]).map(Transformed::yes);
+    }
+    Ok(Transformed::no(node))
+}
+
+/// Returns None if the plan has no such condition, and is not below one.
+fn with_sort_below_locks(plan: &LogicalPlan, keys: Vec<SortExpr>, is_below: bool) -> DfResult<Option<LogicalPlan>> {
+    if !keys.iter().all(|key| can_be_copied(&key.expr)) {
+        return Ok(None);
+    }
+    let (input, has_locks) = match plan {
+        LogicalPlan::Filter(filter) if node_has_calls(plan) => (&filter.input, called(plan, is_restricted)?.is_some()),
+        LogicalPlan::Projection(list) if !is_below => (&list.input, false),
+        _ if is_below => {
+            return Ok(Some(LogicalPlan::Sort(Sort { expr: keys, input: Arc::new(plan.clone()), fetch: None })));
+        }
+        _ => return Ok(None),
+    };
+    let sorted = with_sort_below_locks(input, keys_of_input(keys, plan, input)?, is_below || has_locks)?;
+    sorted.map(|input| with_inputs(plan.clone(), vec![input])).transpose()
+}
+
+/// Moves a LIMIT below the select list that it reads. PostgreSQL also computes that list for the rows that OFFSET skips.
 fn limit_first(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     match &node {
+        LogicalPlan::Limit(limit) if limit.skip.is_some() && plan_calls(&limit.input, is_observable) => {
+            Ok(Transformed::no(node))
+        }
         LogicalPlan::Limit(limit) if limits_calls(&limit.input) => {
             let limited =
                 |input: &LogicalPlan| LogicalPlan::Limit(Limit { input: Arc::new(input.clone()), ..limit.clone() });

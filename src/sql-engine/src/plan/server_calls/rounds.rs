@@ -5,24 +5,24 @@
 //! built-in function with an effect, and a subquery that has calls, each get a round of their own.
 
 use super::constants::is_constant;
-use super::sited::is_sited;
+use super::sited::{is_sited, site_of};
 use super::{
-    columns_read, expr_calls, find_call_in_plan, has_calls, has_effect, is_server_call, name_of, node_has_calls,
+    columns_read, expr_calls, find_call_in_plan, has_calls, has_effect, is_observable, is_restricted, is_server_call, name_of, node_has_calls,
     plan_calls, visible_columns, with_inputs,
 };
 use crate::plan::replace::map_keeping_names;
 use crate::plan::semantics::evaluation_order::guard_with_case;
 use crate::plan::unnest::subquery_of;
 use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray};
-use datafusion::arrow::datatypes::{Field, Schema};
-use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::{MemTable, provider_as_source};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, Projection, cast, lit,
+    BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, Projection, TableScan, cast, lit,
 };
 use datafusion::prelude::ident;
 use generics::Tree;
@@ -34,6 +34,8 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 
+/// Begins the names of rounds and of stored rows.
+pub const STORED_PREFIX: &str = "call:";
 /// The maximum number of calls in a round. Each adds columns to the plan of its rows.
 const CALLS_MAX: usize = 100;
 
@@ -62,7 +64,29 @@ pub struct Call {
     arguments: Range<usize>,
 }
 
+/// Identifies a call in the text of a query, and so its copies in the plan.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Site {
+    Routine(usize),
+    BuiltIn(u64),
+}
+
 impl Call {
+    /// None for a call that may be repeated, or whose copies cannot be recognised.
+    pub fn site(&self) -> Option<Site> {
+        match &self.expr {
+            Expr::ScalarFunction(call) if is_restricted(call) && is_observable(call) => {
+                site_of(call).map(Site::BuiltIn)
+            }
+            _ => self.callee()?.site.map(Site::Routine),
+        }
+    }
+
+    /// The function, as errors name it.
+    pub fn function_name(&self) -> String {
+        if let Expr::ScalarFunction(call) = &self.expr { name_of(call) } else { "a function".to_owned() }
+    }
+
     pub fn effect(&self) -> Option<Effect> {
         if let Expr::ScalarFunction(call) = &self.expr { effect_of(call.name()) } else { None }
     }
@@ -290,9 +314,14 @@ impl Round {
         stored_rows(&self.name, self.rows.schema(), self.width, batches, results)
     }
 
+    /// Returns the columns of that input for one batch.
+    pub fn columns_with(&self, batch: &RecordBatch, results: &[AddedColumn]) -> Vec<ArrayRef> {
+        batch.columns()[..self.width].iter().chain(results.iter().flat_map(|column| &column.arrays)).cloned().collect()
+    }
+
     /// Returns the rest of the node, on an input that has the results of the calls.
-    pub fn finish(self, input: LogicalPlan) -> DfResult<LogicalPlan> {
-        with_inputs(self.node, vec![input])
+    pub fn finish(&self, input: LogicalPlan) -> DfResult<LogicalPlan> {
+        with_inputs(self.node.clone(), vec![input])
     }
 }
 
@@ -313,12 +342,28 @@ pub fn stored_rows(
     let schema = Arc::new(Schema::new(fields.map(|(at, it)| it.with_name(format!("c{at}"))).collect::<Vec<_>>()));
     let batches = batches.iter().enumerate().map(|(at, batch)| {
         let more = added.iter().map(|column| Arc::clone(&column.arrays[at]));
-        RecordBatch::try_new(Arc::clone(&schema), batch.columns()[..width].iter().cloned().chain(more).collect())
+        batch_of(Arc::clone(&schema), batch.columns()[..width].iter().cloned().chain(more).collect(), batch.num_rows())
     });
-    let table = MemTable::try_new(Arc::clone(&schema), vec![batches.collect::<Result<_, _>>()?])?;
+    let table = MemTable::try_new(Arc::clone(&schema), vec![batches.collect::<DfResult<_>>()?])?;
     let names = planned.iter().take(width).map(|(table, field)| (table.cloned(), field.name()));
     let names = names.chain(added.iter().map(|column| (None, column.field.name())));
     let columns = names.enumerate().map(|(at, (table, name))| ident(format!("c{at}")).alias_qualified(table, name));
     let scan = LogicalPlanBuilder::scan(name, provider_as_source(Arc::new(table)), None)?;
     scan.project(columns.collect::<Vec<Expr>>())?.build()
+}
+
+/// Whether a plan has a scan of `stored_rows`.
+pub fn reads_stored_rows(plan: &LogicalPlan) -> bool {
+    let is_stored = |scan: &TableScan| scan.table_name.table().starts_with(STORED_PREFIX);
+    plan.exists(&mut |node| Ok(matches!(node, LogicalPlan::TableScan(scan) if is_stored(scan)))).unwrap_or(true)
+}
+
+/// The position of a column that the scan of `stored_rows` has.
+pub fn stored_position(column: &Field) -> Option<usize> {
+    column.name().strip_prefix('c')?.parse().ok()
+}
+
+/// Builds a batch that may have no columns.
+pub fn batch_of(schema: SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> DfResult<RecordBatch> {
+    Ok(RecordBatch::try_new_with_options(schema, columns, &RecordBatchOptions::new().with_row_count(Some(rows)))?)
 }

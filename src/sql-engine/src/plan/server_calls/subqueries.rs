@@ -38,6 +38,12 @@ pub fn subqueries_with_calls(node: &LogicalPlan) -> DfResult<Vec<Subquery>> {
     Ok(found)
 }
 
+/// Whether a node only asks if a subquery has a row.
+pub fn is_tested_for_rows(node: &LogicalPlan, subquery: &Subquery) -> bool {
+    let mut reads_values = |part: &Expr| Ok(subquery_of(part) == Some(subquery) && !matches!(part, Expr::Exists(_)));
+    !node.expressions().iter().any(|expr| expr.exists(&mut reads_values).unwrap_or(true))
+}
+
 /// Gives subqueries in the expressions of a node other plans.
 pub fn replace_subqueries(node: LogicalPlan, plans: &[(Subquery, LogicalPlan)]) -> DfResult<LogicalPlan> {
     let mut replace = |part: Expr| -> DfResult<Transformed<Expr>> {

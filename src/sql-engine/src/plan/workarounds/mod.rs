@@ -8,6 +8,7 @@ pub mod grouping_arguments;
 pub mod hide_properties;
 pub mod join_keys;
 pub mod join_order;
+pub mod large_limits;
 pub mod ordered_aggregates;
 pub mod outer_columns;
 pub mod projection_pushdown;

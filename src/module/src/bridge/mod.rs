@@ -7,12 +7,14 @@
 
 mod fiber_limit;
 mod fibers;
+mod in_place;
 mod own_fiber;
 mod run;
 pub mod threads;
 mod tx;
 
 pub use fiber_limit::FiberLimit;
+pub use in_place::await_in_place;
 use model::Result;
 pub use own_fiber::on_own_fiber;
 pub use run::{run, run_on};

@@ -9,6 +9,8 @@ use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 use wire::slots::{Key, Slots};
 
@@ -19,6 +21,13 @@ tx_local! {
     /// The waiting fibers. Their results are stored separately, in `ResultCell`s.
     static WAITING: RefCell<Slots<Waiter>> = RefCell::new(Slots::new(RUNNING_MAX));
     static IS_STOPPED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// The length of `WAITING`, for other threads.
+static RUNNING_COUNT: AtomicUsize = AtomicUsize::new(0);
+
+pub(super) fn running_count() -> usize {
+    RUNNING_COUNT.load(Relaxed)
 }
 
 /// Holds a future's result until its fiber takes it.
@@ -79,6 +88,7 @@ impl Waiting {
             Error::new(Code::LimitExceeded, format!("{RUNNING_MAX} requests are already waiting for worker threads"))
         };
         let key = WAITING.with_borrow_mut(|waiting| waiting.insert(Waiter::new())).map_err(full)?;
+        RUNNING_COUNT.fetch_add(1, Relaxed);
         Ok(Waiting { key })
     }
 
@@ -102,6 +112,7 @@ impl Waiting {
 impl Drop for Waiting {
     fn drop(&mut self) {
         WAITING.with_borrow_mut(|waiting| waiting.remove(self.key));
+        RUNNING_COUNT.fetch_sub(1, Relaxed);
     }
 }
 

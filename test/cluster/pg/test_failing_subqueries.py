@@ -71,3 +71,19 @@ def test_a_condition_protects_a_correlated_subquery(pair):
     values.append(forms[0].format("s::int = 1", conditions[0]))
     pair[0].execute("SET picodata.executor = datafusion")
     assert_same(pair, [f"SELECT {value} FROM t WHERE j IS NOT NULL ORDER BY id" for value in values])
+
+
+def test_a_test_of_rows_fails_only_in_a_branch_that_is_taken(pair):
+    execute_in_both(pair, TABLES)
+    rows = "(SELECT 1 / (n - n) FROM t)"
+    tests = [f"id IN {rows}", f"id NOT IN {rows}", f"id < ALL {rows}", "EXISTS (SELECT FROM t WHERE 1 / (n - n) > 0)"]
+    tests += ["id IN (SELECT n * 2 FROM t)", f"id IN (SELECT n FROM t WHERE CASE WHEN n < 0 THEN n IN {rows} END)"]
+    statements = [
+        "SELECT CASE WHEN id < {limit} THEN {q} END FROM t ORDER BY id",
+        "SELECT coalesce(nullif(id < {limit}, true), {q}) FROM t ORDER BY id",
+        "SELECT count(*) FROM t WHERE CASE WHEN id >= {limit} THEN true ELSE NOT {q} END",
+        "DELETE FROM t WHERE CASE WHEN id < {limit} THEN {q} AND false END",
+    ]
+    cases = itertools.product(statements[:3], tests, [0, 5])
+    assert_same(pair, [text.format(q=test, limit=limit) for text, test, limit in cases])
+    assert_same(pair, [statements[3].format(q=test, limit=0) for test in tests])

@@ -1,9 +1,11 @@
 //! Transformations of query plans, applied before, between and after DataFusion's own rules.
 //!
 //! `semantics` makes a plan behave as in PostgreSQL, and `workarounds` avoids defects of DataFusion. The rest are
-//! planning steps: `scalar_subqueries` and `unnest` remove subqueries, and `physical` has our physical optimiser rules.
+//! planning steps: `scalar_subqueries`, `guarded_subqueries` and `unnest` remove subqueries, and `physical` has our
+//! physical optimiser rules.
 
 mod distinct_on;
+pub mod guarded_subqueries;
 pub mod interruptible;
 pub mod large_constants;
 pub mod partitions;

@@ -12,11 +12,12 @@ mod sequence_calls;
 mod server_calls;
 mod short_subplans;
 mod streaming;
+mod subqueries;
 
 use crate::distribution::DistributionOptions;
 use crate::plan::semantics::materialize;
 use crate::plan::server_calls::{has_effect, is_interpreted, is_notify, is_server_call, may_write, plan_calls};
-use crate::plan::{scalar_subqueries, unnest};
+use crate::plan::unnest;
 use crate::resolve::Output;
 use crate::run::cancellation::make_joins_cancellable;
 use crate::run::frames::{ReadPartitionRequest, RunFragmentRequest};
@@ -33,8 +34,6 @@ use datafusion::common::utils::memory::RecordBatchMemoryCounter;
 use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryConsumer, MemoryPool, MemoryReservation};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::scalar::ScalarValue;
-use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use model::budget::Budget;
 use model::{Code, Error, Result, Table, TableId, Value};
@@ -43,10 +42,8 @@ use sql_cluster::result::{ResultColumn, ResultType};
 use sql_cluster::stop::StopFlag;
 use sql_cluster::{DataReader, FragmentFrames, FunctionCaller, Schema};
 use sql_functions::errors::{from_datafusion_error, is_memory_limit};
-use sql_functions::functions;
 use sql_functions::functions::rounded_product::ProductScale;
 use sql_functions::limits::memory::SharedPools;
-use sql_functions::limits::value_size::size_of_scalar;
 use sql_functions::limits::{depth, function_memory};
 use sql_functions::types;
 use sql_syntax::parameter::Parameters;
@@ -58,9 +55,6 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
-
-/// The limit on the total size of a query's scalar subquery results, which become literals of the plan.
-const SUBQUERY_BYTES_MAX: usize = 64 << 20;
 
 /// Plans and runs queries and fragments. There is one per instance, shared behind an `Arc`.
 pub struct Engine {
@@ -567,6 +561,7 @@ impl Engine {
         let plan = running.prepare_server_calls(plan).await?;
         let plan = self.materialize_shared_subplans(running, plan, caller).await?;
         let plan = self.inline_scalar_subqueries(running, plan).await?;
+        let plan = self.defer_errors_of_guarded_subqueries(running, plan).await?;
         self.make_server_calls(running, plan, caller, rows_needed).await
     }
 
@@ -589,58 +584,6 @@ impl Engine {
                 .map_err(from_datafusion_error)?;
         }
         Ok(plan)
-    }
-
-    fn inline_scalar_subqueries<'a>(
-        &'a self,
-        running: &'a RunningQuery,
-        plan: LogicalPlan,
-    ) -> BoxFuture<'a, Result<LogicalPlan>> {
-        async move {
-            let subqueries = scalar_subqueries::find_uncorrelated(&plan).map_err(from_datafusion_error)?;
-            if subqueries.is_empty() {
-                return Ok(plan);
-            }
-            running.share_read_views();
-            running.has_subquery_values.store(true, Ordering::Relaxed);
-            let mut values = Vec::with_capacity(subqueries.len());
-            let (mut bytes, can_defer) = (0_usize, running.site.schema.supports_format_24());
-            for subquery in subqueries {
-                let inner = self.inline_scalar_subqueries(running, subquery.subquery.as_ref().clone()).await?;
-                let value = match self.run_scalar_subquery(running, &inner).await {
-                    Err(error) if can_defer && scalar_subqueries::can_be_deferred(&error) => {
-                        values.push((subquery, Err(error)));
-                        continue;
-                    }
-                    value => value?,
-                };
-                bytes = bytes.saturating_add(size_of_scalar(&value).map_err(from_datafusion_error)?.total());
-                if bytes > SUBQUERY_BYTES_MAX {
-                    let max_mib = SUBQUERY_BYTES_MAX >> 20;
-                    let message = format!("the results of scalar subqueries take more than {max_mib} MiB together");
-                    return Err(
-                        Error::new(Code::LimitExceeded, message).with_hint("use joins instead of scalar subqueries")
-                    );
-                }
-                values.push((subquery, Ok(value)));
-            }
-            scalar_subqueries::replace_with_values(plan, &values).map_err(from_datafusion_error)
-        }
-        .boxed()
-    }
-
-    /// Runs a scalar subquery and returns its value, or NULL if it has no row.
-    async fn run_scalar_subquery(&self, running: &RunningQuery, plan: &LogicalPlan) -> Result<ScalarValue> {
-        let CollectedRows { batches, .. } = self.execute_part(running, plan, running.limits.rows_max).await?;
-        let mut rows = batches.iter().filter(|batch| batch.num_rows() > 0);
-        let (first, second) = (rows.next(), rows.next());
-        if second.is_some() || first.is_some_and(|batch| batch.num_rows() > 1) {
-            return Err(functions::too_many_rows());
-        }
-        match first {
-            Some(batch) => ScalarValue::try_from_array(batch.column(0), 0).map_err(from_datafusion_error),
-            None => ScalarValue::try_new_null(plan.schema().field(0).data_type()).map_err(from_datafusion_error),
-        }
     }
 
     /// Turns correlated subqueries into joins, and materializes the domains (distinct outer values) whose subplans are

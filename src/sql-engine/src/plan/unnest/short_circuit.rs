@@ -177,7 +177,7 @@ pub(super) fn smallest_subplan_for_columns<'p>(plan: &'p LogicalPlan, columns: &
     }
 }
 
-fn has_fallible_expr(plan: &LogicalPlan) -> DfResult<bool> {
+pub fn has_fallible_expr(plan: &LogicalPlan) -> DfResult<bool> {
     let search = plan.apply_deep(&mut |node| {
         let schema = merge_schema(&node.inputs());
         let is_found = node.expressions().iter().any(|expr| may_fail(expr, &schema));

@@ -69,6 +69,8 @@ pub const FORMAT_24: Format = Format(24);
 pub const FORMAT_25: Format = Format(25);
 /// Cluster format version 26. `docs/architecture/catalog.md` lists what it adds.
 pub const FORMAT_26: Format = Format(26);
+/// Cluster format version 27. `docs/architecture/catalog.md` lists what it adds.
+pub const FORMAT_27: Format = Format(27);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -330,6 +332,7 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.needs_format_27() => FORMAT_27,
             Op::SchemaPrepare { change, .. } if change.needs_format_26() => FORMAT_26,
             Op::SchemaPrepare { change, .. } if change.needs_format_25() => FORMAT_25,
             Op::SchemaPrepare { change, .. } if change.needs_format_24() => FORMAT_24,

@@ -40,6 +40,9 @@ pub struct Routine {
     pub language: Language,
     pub parameters: Vec<Parameter>,
     pub returns: Returns,
+    /// Like `Parameter::declared`, for the types in `returns`; empty if none has one. Since format 27.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub declared_results: Vec<Option<SignatureType>>,
     pub body: String,
     /// How the body of an SQL routine was written; None if it was not recorded. Since format 18.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -156,6 +159,26 @@ pub struct Parameter {
     /// The table whose row type it has. `ty` is then TEXT: a row is passed in the form `(1,"a b",)`. Since format 14.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row_type: Option<String>,
+    /// The type in the definition, if `ty` only holds its values. Since format 27.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declared: Option<SignatureType>,
+}
+
+/// A type of a parameter or a result that is no `ColumnType`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SignatureType {
+    /// By its stored name. Its constraints are looked up in each call.
+    Domain(String),
+    /// A type of PostgreSQL's catalog, such as `name[]` or `regclass`. An OID is held as a BIGINT.
+    Catalog(String),
+}
+
+impl SignatureType {
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Domain(name) | Self::Catalog(name) => name,
+        }
+    }
 }
 
 /// The direction of a parameter. All but `In` need format 13.
@@ -176,6 +199,11 @@ impl Parameter {
 
     pub fn has_default(&self) -> bool {
         self.default.is_some() || self.default_expression.is_some()
+    }
+
+    /// The name of its type, unless that is the name of `ty`.
+    pub fn own_type_name(&self) -> Option<&str> {
+        self.row_type.as_deref().or(self.declared.as_ref().map(SignatureType::name))
     }
 }
 
@@ -315,7 +343,42 @@ impl Routine {
 
     /// The types of the inputs, which differ between the routines of one name.
     pub fn input_types(&self) -> Vec<String> {
-        self.inputs().map(|input| input.row_type.clone().unwrap_or_else(|| signature_type(input.ty))).collect()
+        self.inputs().map(|it| it.own_type_name().map_or_else(|| signature_type(it.ty), str::to_owned)).collect()
+    }
+
+    /// The types of the parameters and the result that are no `ColumnType`.
+    pub fn declared_types(&self) -> impl Iterator<Item = &SignatureType> {
+        self.parameters.iter().map(|parameter| &parameter.declared).chain(&self.declared_results).flatten()
+    }
+
+    /// Records such a type. Those of the result follow those of the parameters.
+    pub fn declare_type(&mut self, position: usize, ty: SignatureType) {
+        match position.checked_sub(self.parameters.len()) {
+            None => self.parameters[position].declared = Some(ty),
+            Some(column) => {
+                self.declared_results.resize(self.declared_results.len().max(column + 1), None);
+                self.declared_results[column] = Some(ty);
+            }
+        }
+    }
+
+    /// Such a type of a column of the result. The columns of an output that is a row are not counted.
+    pub fn declared_result(&self, column: usize) -> Option<&SignatureType> {
+        match self.returns {
+            Returns::Record { .. } | Returns::Nothing => self.outputs().nth(column)?.declared.as_ref(),
+            _ => self.declared_results.get(column)?.as_ref(),
+        }
+    }
+
+    pub fn uses_domain(&self, name: &str) -> bool {
+        self.declared_types().any(|ty| matches!(ty, SignatureType::Domain(used) if used == name))
+    }
+
+    pub fn rename_domain(&mut self, from: &str, to: &str) {
+        let types = self.parameters.iter_mut().map(|it| &mut it.declared).chain(&mut self.declared_results).flatten();
+        for ty in types.filter(|ty| matches!(ty, SignatureType::Domain(used) if used == from)) {
+            *ty = SignatureType::Domain(to.to_owned());
+        }
     }
 
     /// The name and the input types, such as `fee(integer, text)`.
@@ -359,6 +422,7 @@ impl Routine {
         self.validate_names()?;
         self.validate_modes()?;
         self.validate_result()?;
+        self.validate_declared_types()?;
         if let Some(place) = &self.place
             && let Some(unknown) = place.parameters.iter().find(|name| self.parameters.iter().all(|p| p.name != **name))
         {
@@ -376,6 +440,22 @@ impl Routine {
                 Err(invalid_definition(message).with_hint("give it a DEFAULT too"))
             }
         }
+    }
+
+    fn validate_declared_types(&self) -> Result<()> {
+        let mut outputs = self.outputs().filter_map(|output| output.declared.as_ref());
+        let (ty, place) = match self.kind {
+            _ if self.language == Language::Lua => (self.declared_types().next(), "a procedure in Lua"),
+            RoutineKind::Procedure => {
+                let of_catalog = outputs.find(|ty| matches!(ty, SignatureType::Catalog(_)));
+                (of_catalog.or_else(|| self.declared_results.iter().flatten().next()), "the result of a procedure")
+            }
+            _ if self.has_row_outputs() => (outputs.next(), "an output beside a row"),
+            _ => return Ok(()),
+        };
+        let Some(ty) = ty else { return Ok(()) };
+        let message = format!("the type {} is not supported for {place}", ty.name());
+        Err(Error::new(Code::Unsupported, message).with_hint("use a built-in type of columns"))
     }
 
     /// An SQL function sees only its inputs, so an output may have the name of one.

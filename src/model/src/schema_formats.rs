@@ -101,6 +101,12 @@ impl SchemaChange {
         })
     }
 
+    /// Whether this change, or a part of this batch, has a routine with a `SignatureType`, which needs format 27.
+    pub fn needs_format_27(&self) -> bool {
+        let has_one = |part: &Self| matches!(part, Self::CreateRoutine { routine, .. } if routine.declared_types().next().is_some());
+        self.parts().iter().any(has_one)
+    }
+
     /// The change for a cluster below format 14, whose catalog shows the value of a constant default.
     pub fn without_default_texts(mut self) -> Self {
         match &mut self {

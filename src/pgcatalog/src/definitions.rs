@@ -192,7 +192,7 @@ pub fn parameters_text(catalog: &Catalog, routine: &Routine, defaults: Defaults)
             .map(|value| format!(" DEFAULT {value}"));
         let ty = match &parameter.row_type {
             Some(table) => catalog.public_name(table),
-            None => catalog.sql_name(type_without_modifier(parameter.ty)),
+            None => catalog.sql_name(parameter_type(catalog, parameter)),
         };
         format!("{mode}{name}{ty}{}", default.unwrap_or_default())
     };
@@ -205,7 +205,16 @@ pub fn input_types(catalog: &Catalog, routine: &Routine) -> Vec<Type> {
 }
 
 pub fn parameter_type(catalog: &Catalog, parameter: &Parameter) -> Type {
-    parameter.row_type.as_ref().map_or_else(|| type_without_modifier(parameter.ty), |table| row_type(catalog, table))
+    match (&parameter.row_type, &parameter.declared) {
+        (Some(table), _) => row_type(catalog, table),
+        (None, Some(declared)) => Type::of_signature(declared),
+        (None, None) => type_without_modifier(parameter.ty),
+    }
+}
+
+/// The type of a column of a routine's result, whose values are held as `ty`.
+pub fn result_column_type(routine: &Routine, column: usize, ty: ColumnType) -> Type {
+    routine.declared_result(column).map_or_else(|| type_without_modifier(ty), Type::of_signature)
 }
 
 pub fn row_type(catalog: &Catalog, table: &str) -> Type {
@@ -216,7 +225,7 @@ pub fn row_type(catalog: &Catalog, table: &str) -> Type {
 pub fn result_type(catalog: &Catalog, routine: &Routine) -> Type {
     match (&routine.returns, routine.table_columns()) {
         (Returns::Nothing, _) if routine.outputs().next().is_none() => Type::VOID,
-        (Returns::Value(ty) | Returns::Values(ty), _) | (_, [(_, ty)]) => type_without_modifier(*ty),
+        (Returns::Value(ty) | Returns::Values(ty), _) | (_, [(_, ty)]) => result_column_type(routine, 0, *ty),
         (Returns::RowOf { relation, .. }, _) => row_type(catalog, relation),
         (Returns::Trigger, _) => Type::TRIGGER,
         _ => Type::RECORD,
@@ -225,13 +234,15 @@ pub fn result_type(catalog: &Catalog, routine: &Routine) -> Type {
 
 /// The text after RETURNS, if the routine has the clause.
 pub fn returns_text(catalog: &Catalog, routine: &Routine) -> Option<String> {
-    let column = |(name, ty): &(String, ColumnType)| {
-        format!("{} {}", identifier(name), catalog.sql_name(type_without_modifier(*ty)))
+    let column = |(at, (name, ty)): (usize, &(String, ColumnType))| {
+        format!("{} {}", identifier(name), catalog.sql_name(result_column_type(routine, at, *ty)))
     };
     let set_of = if routine.returns.is_set() { "SETOF " } else { "" };
     match &routine.returns {
         Returns::Nothing if routine.kind == RoutineKind::Procedure => None,
-        Returns::Rows(columns) => Some(format!("TABLE({})", columns.iter().map(column).collect::<Vec<_>>().join(", "))),
+        Returns::Rows(columns) => {
+            Some(format!("TABLE({})", columns.iter().enumerate().map(column).collect::<Vec<_>>().join(", ")))
+        }
         Returns::RowOf { relation, .. } => Some(format!("{set_of}{}", catalog.public_name(relation))),
         _ => Some(format!("{set_of}{}", catalog.sql_name(result_type(catalog, routine)))),
     }

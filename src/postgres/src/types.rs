@@ -4,6 +4,7 @@
 //! formats, `pg_type` and `format_type` all read it.
 
 use crate::oids::USER_TYPES;
+use model::routine::SignatureType;
 use model::types::TypeSpelling;
 use model::{Column, ColumnType};
 use std::fmt;
@@ -186,6 +187,18 @@ impl Type {
     /// The enum or the domain of this name.
     pub fn of_user_type(name: &str) -> Type {
         Type(USER_TYPES.start + 2 * model::user_type::oid_number(name))
+    }
+
+    pub fn of_signature(declared: &SignatureType) -> Type {
+        match declared {
+            SignatureType::Domain(name) => Self::of_user_type(name),
+            SignatureType::Catalog(name) => Self::by_name(name).unwrap_or(Type::UNKNOWN),
+        }
+    }
+
+    /// The type that a signature declares, if it is one of the catalog's.
+    pub fn of_catalog(declared: Option<&SignatureType>) -> Option<Type> {
+        declared.filter(|ty| matches!(ty, SignatureType::Catalog(_))).map(Self::of_signature)
     }
 
     /// Whether this is an enum, a domain or an array of them. Only the catalog knows its name.

@@ -35,7 +35,7 @@ pub use schema::{
     HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows, TypeInference, own_search_path,
 };
 pub use sequence_calls::{SequenceCall, require_sequence};
-pub use server_calls::{AdvisoryLock, FunctionCaller, ServerCall};
+pub use server_calls::{AdvisoryLock, CallSeries, FunctionCaller, ServerCall};
 pub use sharding::{BucketRange, OwnedRange};
 pub use write_groups::{
     GroupWriter, ReferentialWrite, RowVersions, WriteGroup, check_fires_no_trigger, matching_triggers,

@@ -7,24 +7,30 @@ use model::table_lock::TableLockMode;
 use model::{ColumnType, Result, Value};
 use postgres::notifications::ChannelAction;
 
-/// Runs interpreted functions for a query. The front end implements this, because they execute statements.
+/// Calls that share their preparation. Nothing else may read rows or change the session between them.
 #[async_trait]
-pub trait FunctionCaller: Sync {
+pub trait CallSeries: Send + Sync {
     /// Calls the function with this name in the catalog, with a value for each input. Returns rows of the types of
     /// `columns`: exactly one, unless the function returns a set.
     ///
     /// Errors: those of the function.
-    async fn call_by_name(
-        &self,
+    async fn call(
+        &mut self,
         function: &str,
         arguments: Vec<Value>,
         columns: &[(String, ColumnType)],
     ) -> Result<Vec<Vec<Value>>>;
+}
+
+/// Runs interpreted functions for a query. The front end implements this, because they execute statements.
+#[async_trait]
+pub trait FunctionCaller: Sync {
+    fn begin_calls(&self) -> Box<dyn CallSeries + '_>;
 
     /// Must precede calls of `pg_notify`. They count as writes, which a statement undoes before it is computed again.
     fn before_notification(&self);
 
-    /// Called before calls that wait for other sessions. `resume_query` follows them.
+    /// Called before calls that run statements or wait for other sessions. `resume_query` follows them.
     async fn pause_query(&self) {}
 
     /// Called after a series of calls, before the query goes on.

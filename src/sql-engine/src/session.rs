@@ -7,7 +7,6 @@ use crate::plan::physical::early_stop::StopAtLimits;
 use crate::plan::physical::partitions::CoalesceToOnePartition;
 use crate::plan::physical::sorts::PlaceSorts;
 use crate::plan::semantics::array_rules;
-use crate::plan::workarounds::large_limits::CutLargeLimits;
 use crate::plan::semantics::catalog_types;
 use crate::plan::semantics::date_input;
 use crate::plan::semantics::dialect;
@@ -29,6 +28,7 @@ use crate::plan::workarounds::functional_dependencies::{self, HideFalseDependenc
 use crate::plan::workarounds::grouping_arguments;
 use crate::plan::workarounds::join_keys;
 use crate::plan::workarounds::join_order::GuardedJoinReorder;
+use crate::plan::workarounds::large_limits::CutLargeLimits;
 use crate::plan::workarounds::ordered_aggregates;
 use crate::plan::workarounds::outer_columns;
 use crate::plan::workarounds::reversed_frames;

@@ -264,6 +264,6 @@ impl Dialect for PicodataDialect {
         supports_bitwise_shift_operators supports_nested_comments supports_string_escape_constant
         supports_numeric_literal_underscores supports_array_typedef_with_brackets supports_notnull_operator
         supports_interval_options supports_insert_table_alias supports_select_wildcard_with_alias
-        supports_comma_separated_trim supports_alter_column_type_using
+        supports_comma_separated_trim supports_alter_column_type_using supports_empty_projections
     }
 }

@@ -28,14 +28,18 @@ pub fn declared_type(ty: ColumnType, spelling: Option<TypeSpelling>) -> DataType
     }
 }
 
-fn named_type(name: &str) -> DataType {
+/// Names an enum or a domain by its stored name, or a built-in type by that of the catalog.
+pub fn named_type(name: &str) -> DataType {
     DataType::Custom(vec![quoted(name)].into(), Vec::new())
 }
 
 /// Marks a value as stored in a column of this type.
 pub fn stored_as(value: Expr, data_type: DataType) -> Expr {
-    let cast = Expr::Cast { kind: CastKind::Cast, expr: Box::new(value), data_type, array: false, format: None };
-    Expr::Prefixed { prefix: Ident::with_quote('[', MARK), value: Box::new(cast) }
+    Expr::Prefixed { prefix: Ident::with_quote('[', MARK), value: Box::new(cast_to(value, data_type)) }
+}
+
+pub fn cast_to(value: Expr, data_type: DataType) -> Expr {
+    Expr::Cast { kind: CastKind::Cast, expr: Box::new(value), data_type, array: false, format: None }
 }
 
 /// The inverse of `stored_as`; None for any other expression.

@@ -173,6 +173,17 @@ pub fn catalog_type(ty: &DataType) -> Option<Type> {
     }
 }
 
+/// The type that holds the values of a catalog's type in routines; None if they cannot have it.
+pub fn held_as(ty: Type) -> Option<ColumnType> {
+    match ty {
+        Type::NAME | Type::CHAR => Some(ColumnType::Text),
+        ty if ty == Type::OID || ty.is_oid_alias() => Some(ColumnType::BigInt),
+        // An element that a routine reads would lose its type.
+        ty if ty.is_array() => held_as(ty.element().filter(|it| !it.is_oid_alias())?).map(ColumnType::array),
+        _ => None,
+    }
+}
+
 /// Whether a name without quotes means a built-in type. `jsonpath` does only if no user's type has that name, as one of
 /// an earlier release may.
 pub fn is_built_in(name: &str) -> bool {

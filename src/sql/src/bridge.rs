@@ -6,7 +6,7 @@ use model::msgpack::Reader;
 use model::{ColumnType, Error, ExecutorChoice, Result, Value};
 use postgres::types::{Field, Type};
 use sql_cluster::result::{ResultColumn, RowSet, RowSink};
-use sql_cluster::{Cluster, FunctionCaller, Schema};
+use sql_cluster::{CallSeries, Cluster, FunctionCaller, Schema};
 use sql_engine::{Engine, Limits, QueryInput, QueryOutput, encode};
 use sql_front::exec::slots::{QuerySlot, QuerySlots};
 use sql_front::queries::{QueryEngine, QueryRequest, RowStream};
@@ -217,14 +217,8 @@ struct SlotReleasingCaller<'a, 's> {
 
 #[async_trait]
 impl FunctionCaller for SlotReleasingCaller<'_, '_> {
-    async fn call_by_name(
-        &self,
-        function: &str,
-        arguments: Vec<Value>,
-        columns: &[(String, ColumnType)],
-    ) -> Result<Vec<Vec<Value>>> {
-        self.slot.release().await;
-        self.caller.call_by_name(function, arguments, columns).await
+    fn begin_calls(&self) -> Box<dyn CallSeries + '_> {
+        self.caller.begin_calls()
     }
 
     fn before_notification(&self) {

@@ -77,10 +77,41 @@ def test_a_call_below_a_limit_takes_only_the_locks_of_its_rows(sessions):
     sessions[0].execute("SELECT pg_advisory_unlock_all()")
 
 
+QUEUE = "WITH candidates AS MATERIALIZED (SELECT id FROM job ORDER BY priority DESC LIMIT 100)"
+FREE_JOB = f"{QUEUE} SELECT id FROM candidates WHERE pg_try_advisory_lock(id) LIMIT 1"
+
+
+@pytest.mark.parametrize(
+    "claim",
+    [
+        FREE_JOB,
+        f"SELECT id FROM job WHERE id IN ({FREE_JOB}) ORDER BY priority DESC LIMIT 1",
+        f"UPDATE job SET runs = runs + 1 WHERE id = ({FREE_JOB}) RETURNING id",
+        "SELECT id FROM job WHERE runs >= 0 AND pg_try_advisory_lock(id) ORDER BY priority DESC LIMIT 1",
+        "SELECT id FROM job WHERE pg_try_advisory_xact_lock(id) ORDER BY priority DESC LIMIT 1 FOR UPDATE SKIP LOCKED",
+    ],
+)
+def test_each_worker_of_a_queue_locks_one_job(sessions, claim):
+    first, second = sessions[:2]
+    first.execute("DROP TABLE IF EXISTS job; CREATE TABLE job (id int PRIMARY KEY, priority numeric, runs int)")
+    first.execute("INSERT INTO job SELECT n, n * 0.5, 0 FROM generate_series(1, 50) n")
+    locked = "SELECT objid FROM pg_locks WHERE locktype = 'advisory' ORDER BY objid DESC"
+    with first.transaction(), second.transaction():
+        assert [it.execute(claim).fetchall() for it in (first, second)] == [[(50,)], [(49,)]]
+        assert first.execute(locked).fetchall() == [(50,), (49,)]
+    for connection in (first, second):
+        connection.execute("SELECT pg_advisory_unlock_all()")
+
+
+def test_a_subquery_that_no_row_needs_takes_no_lock(sessions):
+    sessions[0].execute("SELECT CASE WHEN now() IS NULL THEN (SELECT pg_try_advisory_lock(2)) END")
+    assert sessions[0].execute(HELD).fetchall() == []
+
+
 @pytest.mark.parametrize(
     "text",
     [
-        "SELECT pg_advisory_lock(1), CASE WHEN false THEN (SELECT pg_try_advisory_lock(2)) END",
+        "SELECT pg_advisory_lock(1), (SELECT pg_try_advisory_lock(n)) FROM generate_series(1, 2) n",
         "EXPLAIN SELECT pg_advisory_lock(1)",
     ],
 )

@@ -222,11 +222,11 @@ impl Schema {
 /// Whether `new` accepts every argument list that `old` does, and has the same return type.
 fn is_call_compatible(new: &Routine, old: &Routine) -> bool {
     let keeps = |(old, new): (&Parameter, &Parameter)| {
-        (old.ty, old.mode, &old.row_type) == (new.ty, new.mode, &new.row_type)
+        (old.ty, old.mode, old.own_type_name()) == (new.ty, new.mode, new.own_type_name())
             && (!old.has_default() || new.has_default())
     };
     let added = new.parameters.get(old.parameters.len()..);
-    new.returns == old.returns
+    (&new.returns, &new.declared_results) == (&old.returns, &old.declared_results)
         && old.parameters.iter().zip(&new.parameters).all(keeps)
         && added
             .is_some_and(|added| added.iter().all(|parameter| parameter.has_default() && !parameter.mode.is_output()))

@@ -13,6 +13,7 @@ use crate::state::State;
 use model::access::ADMIN;
 use model::domain::Domain;
 use model::enums::EnumType;
+use model::routine::SignatureType;
 use model::user_type::{
     HasTypes, TypeAlteration, TypeChange, UserType, changed_error, missing_error, oid_number, wrong_kind_error,
 };
@@ -61,7 +62,14 @@ impl Schema {
             SchemaChange::CreateIndex { index, .. } => {
                 self.check_enums(index.expressions().flat_map(|it| it.enums()).collect())
             }
-            SchemaChange::CreateRoutine { routine, .. } => self.check_enums(routine.enums()),
+            SchemaChange::CreateRoutine { routine, .. } => {
+                let is_missing = |name: &str| !matches!(self.user_type(name), Some(UserType::Domain(_)));
+                match routine.declared_types().find(|ty| matches!(ty, SignatureType::Domain(name) if is_missing(name)))
+                {
+                    Some(dropped) => Err(changed_error(dropped.name())),
+                    None => self.check_enums(routine.enums()),
+                }
+            }
             SchemaChange::Type(TypeChange::Create(UserType::Domain(domain))) => self.check_enums(domain.enums()),
             _ => Ok(()),
         }
@@ -125,8 +133,10 @@ impl Schema {
     fn user_of_type(&self, name: &str) -> Option<String> {
         let table =
             self.tables.values().find(|table| table_uses(table, name)).map(|it| format!("table \"{}\"", it.name));
-        let routine =
-            || self.routines.values().find(|it| it.uses_enum(name)).map(|it| format!("{} \"{}\"", it.kind, it.name));
+        let routine = || {
+            let user = self.routines.values().find(|it| it.uses_enum(name) || it.uses_domain(name));
+            user.map(|it| format!("{} \"{}\"", it.kind, it.name))
+        };
         let domain = || self.domains().find(|it| it.uses_enum(name)).map(|it| format!("domain \"{}\"", it.name));
         table.or_else(routine).or_else(domain)
     }
@@ -143,6 +153,10 @@ impl Schema {
             }
         };
         self.tables.edit_where(|table| table_uses(table, name), change);
+        for routine in self.routines.values_mut().filter(|routine| routine.uses_domain(name)).map(Shared::make_mut) {
+            routine.version = version;
+            routine.rename_domain(name, new.name());
+        }
         let UserType::Enum(new) = new else { return };
         for routine in self.routines.values_mut().filter(|routine| routine.uses_enum(name)).map(Shared::make_mut) {
             routine.version = version;

@@ -233,22 +233,23 @@ fn parameter(parameter: &Parameter) -> String {
     let mode =
         if parameter.mode == ParameterMode::In { String::new() } else { format!("{} ", parameter.mode.keyword()) };
     let default = parameter_default(parameter).map(|value| format!(" DEFAULT {value}")).unwrap_or_default();
-    let ty = parameter.row_type.clone().unwrap_or_else(|| parameter.ty.to_string());
+    let ty = parameter.own_type_name().map_or_else(|| parameter.ty.to_string(), str::to_owned);
     format!("{mode}{} {ty}{default}", parameter.name)
 }
 
 /// The return type of a routine, as written in its definition.
 pub(super) fn return_type_text(routine: &Routine) -> Option<String> {
-    let column = |(name, ty): &(String, ColumnType)| format!("{name} {ty}");
+    let text = |at, ty: &ColumnType| routine.declared_result(at).map_or_else(|| ty.to_string(), |it| it.name().into());
+    let column = |(at, (name, ty)): (usize, &(String, ColumnType))| format!("{name} {}", text(at, ty));
     let set_of = if routine.returns.is_set() { "SETOF " } else { "" };
     match &routine.returns {
         Returns::Nothing => (routine.kind == RoutineKind::Function).then(|| "void".to_owned()),
-        Returns::Value(ty) | Returns::Values(ty) => Some(format!("{set_of}{ty}")),
+        Returns::Value(ty) | Returns::Values(ty) => Some(format!("{set_of}{}", text(0, ty))),
         Returns::Record { .. } => Some(format!("{set_of}record")),
         Returns::RowOf { relation, .. } => Some(format!("{set_of}{relation}")),
         Returns::Trigger => Some("trigger".to_owned()),
         Returns::Rows(columns) => {
-            Some(format!("TABLE ({})", columns.iter().map(column).collect::<Vec<_>>().join(", ")))
+            Some(format!("TABLE ({})", columns.iter().enumerate().map(column).collect::<Vec<_>>().join(", ")))
         }
     }
 }

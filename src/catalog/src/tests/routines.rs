@@ -4,8 +4,10 @@ use super::*;
 
 pub(crate) fn routine(name: String) -> Routine {
     let (ty, default, mode) = (ColumnType::BigInt, Some(Value::Integer(1)), Default::default());
-    let parameter = Parameter { name: "n".into(), ty, default, default_expression: None, mode, row_type: None };
+    let parameter =
+        Parameter { name: "n".into(), ty, default, default_expression: None, mode, row_type: None, declared: None };
     Routine {
+        declared_results: Vec::new(),
         id: 0,
         name,
         kind: RoutineKind::Function,

@@ -173,6 +173,9 @@ pub fn fill_pg_depend(catalog: &Catalog, rows: &mut Rows) {
         for used in named_objects::relations(catalog, body) {
             add((pg_proc, *oid, 0), (pg_class, used, 0), NORMAL);
         }
+        for domain in routine.declared_types().map(Type::of_signature).filter(|ty| ty.is_user_defined()) {
+            add((pg_proc, *oid, 0), (pg_type, domain.0, 0), NORMAL);
+        }
         for table in routine.row_types() {
             add((pg_proc, *oid, 0), (pg_type, crate::definitions::row_type(catalog, table).0, 0), NORMAL);
         }

@@ -2,7 +2,7 @@
 
 use super::classes::all_sequences;
 use super::{CacheScope, Fill, Rows};
-use crate::definitions::{self, TextForm, type_without_modifier};
+use crate::definitions::{self, TextForm};
 use crate::objects::{self, Class, ClassKind, Constraint, ConstraintKind};
 use crate::privileges::Grant;
 use crate::relations::PG_CATALOG;
@@ -309,6 +309,10 @@ fn routines(catalog: &Catalog, rows: &mut Rows) {
                 data_type: data_type(ty), type_udt_catalog: catalog.database(), type_udt_schema: PG_CATALOG,
                 type_udt_name: udt_name(ty), dtd_identifier: "0", is_null_call: yes(routine.is_strict),
             );
+            if let Some(name) = catalog.user_type_name(ty).filter(|_| !ty.is_array()) {
+                set!(rows, data_type: "USER-DEFINED", type_udt_schema: catalog.schema_of(name),
+                    type_udt_name: catalog.bare_name(name));
+            }
         }
         if let Some(table) = routine.row_type_table() {
             set!(rows, data_type: "USER-DEFINED", type_udt_schema: catalog.schema_of(table),
@@ -322,19 +326,29 @@ fn parameters(catalog: &Catalog, rows: &mut Rows) {
         let given = routine.parameters.iter().map(|parameter| {
             let name = parameter.is_named().then_some(&parameter.name);
             let mode = if parameter.mode == ParameterMode::Variadic { "IN" } else { parameter.mode.keyword() };
-            (mode, name, parameter.ty, definitions::parameter_default(catalog, routine, parameter))
+            (
+                mode,
+                name,
+                definitions::parameter_type(catalog, parameter),
+                definitions::parameter_default(catalog, routine, parameter),
+            )
         });
-        let returned = routine.table_columns().iter().map(|(name, ty)| ("OUT", Some(name), *ty, None));
+        let returned = routine.table_columns().iter().enumerate();
+        let returned = returned
+            .map(|(at, (name, ty))| ("OUT", Some(name), definitions::result_column_type(routine, at, *ty), None));
         for ((mode, name, ty, default), number) in given.chain(returned).zip(1_i32..) {
             row!(rows,
                 specific_schema: catalog.schema_of(&routine.name),
                 specific_catalog: catalog.database(), specific_name: &specific_name, ordinal_position: number,
-                parameter_mode: mode, parameter_name: name, data_type: data_type(type_without_modifier(ty)),
-                udt_catalog: catalog.database(), udt_name: udt_name(type_without_modifier(ty)), dtd_identifier: number.to_string(),
+                parameter_mode: mode, parameter_name: name, data_type: data_type(ty),
+                udt_catalog: catalog.database(), udt_name: udt_name(ty), dtd_identifier: number.to_string(),
                 parameter_default: default,
             );
             if let Some(table) = routine.parameters.get(number as usize - 1).and_then(|it| it.row_type.as_deref()) {
                 set!(rows, data_type: "USER-DEFINED", udt_name: catalog.bare_name(table));
+            }
+            if let Some(name) = catalog.user_type_name(ty).filter(|_| !ty.is_array()) {
+                set!(rows, data_type: "USER-DEFINED", udt_name: catalog.bare_name(name));
             }
         }
     }

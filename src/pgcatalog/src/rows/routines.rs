@@ -48,12 +48,13 @@ pub fn fill_pg_proc(catalog: &Catalog, rows: &mut Rows) {
         }
         if !columns.is_empty() || parameters.iter().any(|parameter| parameter.mode != ParameterMode::In) {
             let all = parameters.iter().map(|it| (definitions::parameter_type(catalog, it), mode_code(it.mode)));
-            let all = all.chain(columns.iter().map(|(_, ty)| (type_without_modifier(*ty), 't')));
+            let all =
+                all.chain((0..).zip(columns).map(|(at, it)| (definitions::result_column_type(routine, at, it.1), 't')));
             let (types, modes): (Vec<Type>, Vec<char>) = all.unzip();
             set!(rows, proallargtypes: types, proargmodes: modes);
         }
         if let Some(variadic) = parameters.iter().find(|parameter| parameter.mode == ParameterMode::Variadic) {
-            set!(rows, provariadic: type_without_modifier(variadic.ty.scalar()));
+            set!(rows, provariadic: definitions::parameter_type(catalog, variadic).element().unwrap_or(type_without_modifier(variadic.ty.scalar())));
         }
         if !routine.settings.is_empty() {
             let settings: Vec<String> =

@@ -33,9 +33,7 @@ use datafusion::common::{Column, ScalarValue};
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{
-    Aggregate, Case, Expr, FetchType, LogicalPlan, LogicalPlanBuilder, Projection, SkipType, cast, lit,
-};
+use datafusion::logical_expr::{Aggregate, Case, Expr, LogicalPlan, LogicalPlanBuilder, Projection, cast, lit};
 use generics::{Plan, Tree};
 use model::{Code, Error};
 use sql_functions::errors::to_datafusion_error;
@@ -233,9 +231,9 @@ impl LimitAbove {
     /// Returns the state for the expressions and inputs of a node.
     pub fn within(self, node: &LogicalPlan) -> DfResult<Self> {
         let rows_needed = match node {
-            LogicalPlan::Limit(limit) => match (limit.get_skip_type()?, limit.get_fetch_type()?) {
-                (SkipType::Literal(skip), FetchType::Literal(fetch)) => {
-                    fetch.into_iter().chain(self.rows_needed).min().map(|count| count.saturating_add(skip))
+            LogicalPlan::Limit(limit) => match (row_count(limit.skip.as_deref()), row_count(limit.fetch.as_deref())) {
+                (Some(skip), Some(fetch)) => {
+                    fetch.into_iter().chain(self.rows_needed).min().map(|count| count.saturating_add(skip.unwrap_or(0)))
                 }
                 _ => None,
             },
@@ -285,6 +283,22 @@ impl LimitAbove {
             Some(name) if self.stops_early && !has_one_row => Err(below_limit_error(&name)),
             _ => Ok(()),
         }
+    }
+}
+
+/// The value of a LIMIT or an OFFSET, which is `Some(None)` for no such clause; None if it is not known yet.
+fn row_count(count: Option<&Expr>) -> Option<Option<usize>> {
+    match count {
+        None => Some(None),
+        // The value of a subquery has taken its place.
+        Some(Expr::Cast(cast)) => row_count(Some(&cast.expr)),
+        Some(Expr::Literal(value, _)) if value.data_type().is_integer() => {
+            match value.cast_to(&DataType::UInt64).ok()? {
+                ScalarValue::UInt64(count) => count.map(usize::try_from).transpose().ok(),
+                _ => None,
+            }
+        }
+        Some(_) => None,
     }
 }
 

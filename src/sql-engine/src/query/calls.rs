@@ -10,14 +10,16 @@ use crate::plan::semantics::materialize::is_self_contained;
 use crate::plan::server_calls::constants::{constants_as_subqueries, without_calls_in_cells};
 use crate::plan::server_calls::placement::place_calls;
 use crate::plan::server_calls::portions::Pipeline;
-use crate::plan::server_calls::rounds::{AddedColumn, Call, Round, STORED_PREFIX, Site, next_round, passes_input_on, stored_rows};
+use crate::plan::server_calls::rounds::{
+    AddedColumn, Call, Round, STORED_PREFIX, Site, next_round, passes_input_on, stored_rows,
+};
 use crate::plan::server_calls::sited::is_sequence_call;
 use crate::plan::server_calls::subqueries::{
     NumberedRows, is_tested_for_rows, is_unconditional_filter, replace_subqueries, subqueries_with_calls,
 };
 use crate::plan::server_calls::{
-    LimitAbove, check_not_recursive, first_rows, is_interpreted, is_observable, is_server_call,
-    node_has_calls, plan_calls, visible_columns, with_columns, with_inputs,
+    LimitAbove, check_not_recursive, first_rows, is_interpreted, is_observable, is_server_call, node_has_calls,
+    plan_calls, visible_columns, with_columns, with_inputs,
 };
 use crate::plan::unnest::lateral_subquery_of;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -26,7 +28,7 @@ use datafusion::logical_expr::{Join, LogicalPlan};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::{Error, Result};
-use sql_cluster::FunctionCaller;
+use sql_cluster::{CallSeries, FunctionCaller};
 use sql_functions::errors::from_datafusion_error;
 use sql_functions::functions::server::{misplaced_call_error, result_field};
 use sql_syntax::server_functions::Effect;
@@ -59,7 +61,7 @@ impl Engine {
         if !plan_calls(&plan, is_server_call) {
             return Ok(plan);
         }
-        let mut maker = CallMaker { engine: self, running, caller };
+        let mut maker = CallMaker { engine: self, running, caller, series: None };
         maker.make_for_rows(plan, rows_needed).await
     }
 
@@ -75,6 +77,8 @@ pub(super) struct CallMaker<'a> {
     pub engine: &'a Engine,
     pub running: &'a mut RunningQuery,
     caller: Option<&'a dyn FunctionCaller>,
+    /// The calls since the last plan or built-in function with an effect.
+    series: Option<Box<dyn CallSeries + 'a>>,
 }
 
 impl CallMaker<'_> {
@@ -261,7 +265,12 @@ impl CallMaker<'_> {
             Some((call, effect)) => self.call_built_in(call, effect, batches).await.map(|results| vec![results]),
             None => {
                 let caller = self.caller.ok_or_else(|| Error::internal("this query cannot call functions"))?;
-                call_functions(caller, &round.calls, batches, memory).await
+                caller.pause_query().await;
+                let series = self.series.get_or_insert_with(|| caller.begin_calls());
+                match call_functions(&mut **series, &round.calls, batches, memory).await {
+                    Ok(results) => caller.resume_query().await.map(|()| results),
+                    failed => failed,
+                }
             }
         };
         match (&mut self.running.rerun, &results) {
@@ -273,7 +282,8 @@ impl CallMaker<'_> {
         results
     }
 
-    async fn call_built_in(&self, call: &Call, effect: Effect, batches: &[RecordBatch]) -> Result<AddedColumn> {
+    async fn call_built_in(&mut self, call: &Call, effect: Effect, batches: &[RecordBatch]) -> Result<AddedColumn> {
+        self.series = None;
         if effect == Effect::Notify && call.reached_count(batches) > 0 {
             self.caller.inspect(|caller| caller.before_notification());
         }
@@ -328,7 +338,8 @@ impl CallMaker<'_> {
         self.make_all(plan).await
     }
 
-    pub async fn collect(&self, plan: &LogicalPlan) -> Result<CollectedRows> {
+    pub async fn collect(&mut self, plan: &LogicalPlan) -> Result<CollectedRows> {
+        self.series = None;
         self.running.share_read_views();
         self.engine.execute_part(self.running, plan, usize::MAX).await
     }

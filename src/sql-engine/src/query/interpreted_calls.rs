@@ -7,7 +7,7 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::Expr;
 use datafusion::scalar::ScalarValue;
 use model::{Code, Error, Result, Value};
-use sql_cluster::FunctionCaller;
+use sql_cluster::CallSeries;
 use sql_functions::errors::from_datafusion_error;
 use sql_functions::functions::interpreted::{InterpretedFunction, ReturnedRows, subject};
 use sql_functions::functions::values::value_of;
@@ -16,7 +16,6 @@ use sql_functions::functions::values::value_of;
 struct CallResults<'r> {
     call: &'r Call,
     function: &'r InterpretedFunction,
-    is_constant: bool,
     /// The result of a constant call, once a row has reached it.
     constant: Option<ReturnedRows>,
     /// The results for the current batch.
@@ -28,7 +27,7 @@ struct CallResults<'r> {
 ///
 /// Errors: those of the functions, unchanged; `LimitExceeded`.
 pub(super) async fn call_functions(
-    caller: &dyn FunctionCaller,
+    series: &mut dyn CallSeries,
     calls: &[Call],
     batches: &[RecordBatch],
     memory: &MemoryReservation,
@@ -37,7 +36,7 @@ pub(super) async fn call_functions(
     for batch in batches {
         for row in 0..batch.num_rows() {
             for results in &mut all {
-                let rows = results.call_for_row(caller, batch, row).await?;
+                let rows = results.call_for_row(series, batch, row).await?;
                 memory.try_grow(rows.iter().flatten().map(bytes_of).sum()).map_err(from_datafusion_error)?;
                 results.pending.push(rows);
             }
@@ -47,7 +46,6 @@ pub(super) async fn call_functions(
             results.pending.clear();
         }
     }
-    caller.resume_query().await?;
     Ok(all.into_iter().map(CallResults::into_column).collect())
 }
 
@@ -55,13 +53,12 @@ impl<'r> CallResults<'r> {
     fn new(call: &'r Call) -> Result<Self> {
         let function = if let Expr::ScalarFunction(it) = &call.expr { InterpretedFunction::of(&it.func) } else { None };
         let function = function.ok_or_else(|| Error::internal("a round has calls of several kinds"))?;
-        let is_constant = call.is_constant();
-        Ok(Self { call, function, is_constant, constant: None, pending: Vec::new(), arrays: Vec::new() })
+        Ok(Self { call, function, constant: None, pending: Vec::new(), arrays: Vec::new() })
     }
 
     async fn call_for_row(
         &mut self,
-        caller: &dyn FunctionCaller,
+        series: &mut dyn CallSeries,
         batch: &RecordBatch,
         row: usize,
     ) -> Result<ReturnedRows> {
@@ -72,8 +69,8 @@ impl<'r> CallResults<'r> {
             return Ok(rows.clone());
         }
         let (callee, arguments) = (&self.function.callee, self.arguments(batch, row)?);
-        let rows = caller.call_by_name(&callee.function, arguments, &callee.columns).await?;
-        if self.is_constant {
+        let rows = series.call(&callee.function, arguments, &callee.columns).await?;
+        if self.call.is_constant {
             self.constant = Some(rows.clone());
         }
         Ok(rows)

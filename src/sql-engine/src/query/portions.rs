@@ -34,7 +34,8 @@ impl CompiledList {
         while let Some(list) = node.downcast_ref::<ProjectionExec>() {
             node = list.input();
         }
-        let is_scan = node.children().is_empty() && node.schema().fields().iter().all(|it| stored_position(it).is_some());
+        let is_scan =
+            node.children().is_empty() && node.schema().fields().iter().all(|it| stored_position(it).is_some());
         is_scan.then_some(Self(plan))
     }
 
@@ -140,7 +141,12 @@ impl CallMaker<'_> {
     }
 
     /// Returns None for a node that needs a plan for each portion. `rows` shows the types of its input.
-    async fn compile(&mut self, node: &LogicalPlan, rows: &RecordBatch, memory: &MemoryReservation) -> Result<Option<CompiledNode>> {
+    async fn compile(
+        &mut self,
+        node: &LogicalPlan,
+        rows: &RecordBatch,
+        memory: &MemoryReservation,
+    ) -> Result<Option<CompiledNode>> {
         // A query that may run again must record the rows of each step.
         if self.running.rerun.is_some() || node.expressions().iter().any(has_subquery) {
             return Ok(None);

@@ -114,6 +114,10 @@ impl Variable {
     pub fn new(name: &str, ty: VariableType) -> Self {
         Self { name: name.to_owned(), ty, is_constant: false, is_not_null: false, initial: None, cursor: None }
     }
+
+    pub fn catalog_type(&self) -> Option<postgres::types::Type> {
+        if let VariableType::OfCatalog(ty) = self.ty { Some(ty) } else { None }
+    }
 }
 
 /// A type as it is declared.
@@ -122,6 +126,8 @@ pub enum VariableType {
     Scalar(DeclaredType),
     /// An enum, a domain or the row type of a table.
     Named(DataType),
+    /// A type such as `regclass`. The variable holds an OID or a text, which expressions read through a cast.
+    OfCatalog(postgres::types::Type),
     /// `table.column%TYPE`
     Column {
         table: String,

@@ -57,7 +57,9 @@ pub(crate) fn rights_on_functions(aggregate: &Routine) -> Vec<RequiredRights> {
 
 /// Returns the function that has exactly these inputs, and the type of its result.
 fn find_function(name: &str, inputs: &[String], schema: &dyn Schema) -> Result<(Arc<Routine>, ColumnType)> {
-    let fits = |routine: &Arc<Routine>| routine.kind == RoutineKind::Function && routine.input_types() == inputs;
+    let fits = |routine: &Arc<Routine>| {
+        routine.kind == RoutineKind::Function && routine.input_types() == inputs && routine.declared_results.is_empty()
+    };
     let found = schema.routines_named(name).into_iter().find(fits);
     let function = found.ok_or_else(|| missing_function(name, inputs, schema))?;
     let Returns::Value(result) = function.returns else {

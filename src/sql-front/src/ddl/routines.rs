@@ -12,7 +12,7 @@ use crate::names::{NameResolver, usage_of_schema};
 use crate::parse::body::bound_names::with_bound_names;
 use crate::statement::RoutineName;
 use crate::statement::routines::{DeferredDefinition, RoutineAttributes, SettingChange};
-use model::routine::{BodyForm, Language, Routine, RoutineKind};
+use model::routine::{BodyForm, Language, Parameter, Routine, RoutineKind, SignatureType, signature_type};
 use model::table::NAME_BYTES_MAX;
 use model::user_type::HasTypes;
 use model::{Code, Error, PrivilegeTarget, Result, SchemaChange, sqlstate};
@@ -36,7 +36,9 @@ pub(crate) fn complete_definition(
     routine.rules = Rules::of_definition(schema).recorded;
     let mut column_types = BTreeMap::new();
     for (at, column) in &deferred.column_types {
-        column_types.insert(*at, column.column_type(names)?);
+        let (held, domain) = column.column_type(names)?;
+        column_types.insert(*at, held);
+        domain.into_iter().for_each(|domain| routine.declare_type(*at, domain));
     }
     let mut at: usize = 0;
     routine.visit_types(&mut |ty| {
@@ -94,6 +96,11 @@ fn set_name(routine: &mut Routine, sql_name: &str, schema: &dyn Schema) -> Resul
             let message = format!("overloads of \"{sql_name}\" are not supported, because one takes a row");
             return Err(Error::new(Code::Unsupported, message).with_hint("choose another name, or drop the other one"));
         }
+        // Nor does a value remember its domain.
+        if known.input_types() != routine.input_types() && base_input_types(&known) == base_input_types(routine) {
+            let message = format!("overloads of \"{sql_name}\" that differ only in a domain are not supported");
+            return Err(Error::new(Code::Unsupported, message).with_hint("choose another name, or drop the other one"));
+        }
     }
     (routine.name, routine.overloads) = (sql_name.to_owned(), None);
     if schema.routine(sql_name).is_none() || !schema.supports_overloads() {
@@ -107,6 +114,14 @@ fn set_name(routine: &mut Routine, sql_name: &str, schema: &dyn Schema) -> Resul
         (routine.name, routine.overloads) = (name, Some(sql_name.to_owned()));
     }
     Ok(())
+}
+
+fn base_input_types(routine: &Routine) -> Vec<String> {
+    let name = |input: &Parameter| match &input.declared {
+        Some(SignatureType::Catalog(name)) => name.clone(),
+        _ => signature_type(input.ty),
+    };
+    routine.inputs().map(name).collect()
 }
 
 /// Applies SET and RESET clauses. A function with settings cannot be inlined, because they apply only to its body.

@@ -7,16 +7,21 @@ use crate::expand::overloads::known_signatures;
 use crate::names::{NameResolver, usage_of_schema};
 use crate::statement::RoutineName;
 use crate::statement::routines::{ColumnReference, WrittenParameter, WrittenType};
-use model::routine::{Parameter, ParameterMode, RoutineKind, signature_type};
+use model::routine::{Parameter, ParameterMode, RoutineKind, SignatureType, signature_type};
 use model::{Code, ColumnType, Error, Result, Routine, sqlstate};
-use sql_syntax::position::error_at;
-use sql_syntax::types::{column_type, column_type_among, user_type_name};
+use postgres::types::Type;
+use sql_syntax::stored_value::{built_in_type, named_type};
+use sql_syntax::types::{catalog_type, column_type, column_type_among, dimensions_and_element, user_type_name};
+use sqlparser::ast::DataType;
 use std::sync::Arc;
 
 impl RoutineName {
     /// A reference that means this routine and no other.
     pub(crate) fn of(routine: &Routine) -> Self {
-        let written = |input: &Parameter| WrittenParameter { mode: Some(input.mode), ty: WrittenType::Known(input.ty) };
+        let written = |input: &Parameter| WrittenParameter {
+            mode: Some(input.mode),
+            ty: written_type(input.ty, input.declared.as_ref()),
+        };
         let types = Some(routine.inputs().map(written).collect());
         Self { text: routine.sql_name().to_owned(), kind: Some(routine.kind), types }
     }
@@ -78,16 +83,30 @@ impl RoutineName {
 impl ColumnReference {
     /// Returns the type that the column has now. As in PostgreSQL, a routine does not follow later changes.
     ///
-    /// Errors: `NoSuchTable`, `NoSuchColumn`; `Unsupported` for a column of a domain.
-    pub(super) fn column_type(&self, names: NameResolver<'_>) -> Result<ColumnType> {
+    /// Errors: `NoSuchTable`, `NoSuchColumn`.
+    pub(super) fn column_type(&self, names: NameResolver<'_>) -> Result<(ColumnType, Option<SignatureType>)> {
         let table = names.table(&self.table)?;
         names.schema.authorize(&[usage_of_schema(&table.name, names.schema)])?;
         let column = &table.columns[names.column(&table, &self.column)?];
-        if column.domain.is_some() {
-            let message = "a domain in the signature of a routine is not supported";
-            return Err(error_at(Code::Unsupported, message, names.text, self.column.at).with_hint("use its base type"));
+        let domain = column.domain.as_ref().map(|domain| SignatureType::Domain(domain.name.clone()));
+        Ok((column.ty.with_numeric_as_decimal(), domain))
+    }
+}
+
+fn written_type(held: ColumnType, declared: Option<&SignatureType>) -> WrittenType {
+    match declared {
+        None => WrittenType::Known(held),
+        Some(SignatureType::Domain(name)) => WrittenType::Named(named_type(name)),
+        Some(of_catalog) => WrittenType::Named(built_in_type(Type::of_signature(of_catalog))),
+    }
+}
+
+fn names_type(written: &DataType, declared: &SignatureType) -> bool {
+    match declared {
+        SignatureType::Domain(name) => {
+            dimensions_and_element(written).0 == 0 && user_type_name(written).as_ref() == Some(name)
         }
-        Ok(column.ty.with_numeric_as_decimal())
+        of_catalog => catalog_type(written) == Some(Type::of_signature(of_catalog)),
     }
 }
 
@@ -97,7 +116,8 @@ fn with_article(kind: RoutineKind) -> String {
 
 fn with_known_column_type(parameter: &WrittenParameter, names: NameResolver<'_>) -> Result<WrittenParameter> {
     let WrittenType::OfColumn(column) = &parameter.ty else { return Ok(parameter.clone()) };
-    Ok(WrittenParameter { mode: parameter.mode, ty: WrittenType::Known(column.column_type(names)?) })
+    let (held, declared) = column.column_type(names)?;
+    Ok(WrittenParameter { mode: parameter.mode, ty: written_type(held, declared.as_ref()) })
 }
 
 fn is_input(parameter: &WrittenParameter) -> bool {
@@ -107,6 +127,9 @@ fn is_input(parameter: &WrittenParameter) -> bool {
 /// Whether the written inputs are those of a routine. The outputs of a procedure may be listed too, without any modes.
 fn has_parameters(routine: &Routine, written: &[WrittenParameter], stored: fn(ColumnType) -> ColumnType) -> bool {
     let is_same = |(written, known): (&&WrittenParameter, &Parameter)| {
+        if let Some(declared) = &known.declared {
+            return matches!(&written.ty, WrittenType::Named(ty) if names_type(ty, declared));
+        }
         let ty = match &written.ty {
             WrittenType::Named(ty) if known.row_type.is_some() => return user_type_name(ty) == known.row_type,
             WrittenType::Named(ty) => column_type_among(ty, [known.ty]).ok(),

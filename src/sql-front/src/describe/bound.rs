@@ -267,7 +267,10 @@ impl Describer<'_> {
     fn call(&mut self, call: &Call) -> Result<Fields> {
         let (routine, arguments) =
             overloads::resolve_described_procedure(call, &self.parameters, self.names.text, self.names.schema)?;
-        let types: Vec<DataType> = routine.parameters.iter().map(|it| declared_type(it.ty, None)).collect();
+        let type_of = |it: &model::routine::Parameter| {
+            Type::of_catalog(it.declared.as_ref()).map_or_else(|| declared_type(it.ty, None), built_in_type)
+        };
+        let types: Vec<DataType> = routine.parameters.iter().map(type_of).collect();
         self.values(&stored(arguments.iter().zip(&types)))?;
         let field = |name: &str, ty: ColumnType| Field::new(name, Type::of_column(ty).0);
         let mut fields: Vec<Field> = routine.table_columns().iter().map(|(name, ty)| field(name, *ty)).collect();

@@ -2,11 +2,12 @@
 //! UNLISTEN and NOTIFY.
 
 use super::Execution;
+use super::routine::FunctionCalls;
 use async_trait::async_trait;
-use model::{Code, ColumnType, Error, Result, Value};
+use model::Result;
 use postgres::notifications::ChannelAction;
 use sql_cluster::result::StatementResult;
-use sql_cluster::{FunctionCaller, ServerCall};
+use sql_cluster::{CallSeries, FunctionCaller, ServerCall};
 
 impl Execution<'_> {
     pub(super) async fn act_on_channel(&self, action: &ChannelAction) -> Result<StatementResult> {
@@ -18,20 +19,8 @@ impl Execution<'_> {
 
 #[async_trait]
 impl FunctionCaller for Execution<'_> {
-    async fn call_by_name(
-        &self,
-        function: &str,
-        arguments: Vec<Value>,
-        columns: &[(String, ColumnType)],
-    ) -> Result<Vec<Vec<Value>>> {
-        self.check_interrupts().await?;
-        let missing = || Error::new(Code::NoSuchFunction, format!("function \"{function}\" does not exist"));
-        let routine = self.cluster.schema().routine(function).ok_or_else(missing)?;
-        self.context.call.effects.before_call(&**self.cluster);
-        if let Some(aggregate) = &routine.aggregate {
-            return Ok(vec![vec![Box::pin(self.fold(&routine, aggregate, arguments, columns)).await?]]);
-        }
-        self.call_function(&routine, arguments, columns).await
+    fn begin_calls(&self) -> Box<dyn CallSeries + '_> {
+        Box::new(FunctionCalls::new(self))
     }
 
     fn before_notification(&self) {

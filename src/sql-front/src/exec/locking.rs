@@ -61,6 +61,10 @@ impl Executor {
             return None;
         }
         let query = LockingQuery::new(&query, NameResolver { schema, text }, &*self.engine).ok()?;
+        // The driver on a fiber reads spare candidates, and these calls would have effects for them.
+        if has_side_effects(&query.query).unwrap_or(true) {
+            return None;
+        }
         // If the light executor declines the statement of a claim, its subquery runs again. That must not be noticed.
         let has_effects = || {
             let is_volatile = |name: &str| schema.routine(name).is_none_or(|routine| routine.is_volatile());
@@ -135,7 +139,9 @@ impl Execution<'_> {
         let skips = query.targets.iter().any(|target| target.wait == LockWait::SkipLocked);
         // With SKIP LOCKED, a routine that writes is refused below.
         let schema = self.cluster.schema();
-        if limit.is_some() && (has_side_effects(&query.query)? || !skips && calls_volatile_routine(&query.query, &*schema)) {
+        if limit.is_some()
+            && (has_side_effects(&query.query)? || !skips && calls_volatile_routine(&query.query, &*schema))
+        {
             step = locking.use_exact_window();
         }
         let mut has_run = false;

@@ -6,7 +6,7 @@ use super::Execution;
 use crate::expand::calls::WrittenCall;
 use crate::expand::function::without_modifiers;
 use crate::program::variable_of_placeholder;
-use model::routine::{Parameter, ParameterMode, Returns, Routine};
+use model::routine::{Parameter, ParameterMode, Returns, Routine, SignatureType};
 use model::{ColumnType, Decimal, ExecutorChoice, Result, Value};
 use sql_cluster::FunctionCaller;
 use sql_cluster::result::{ResultColumn, RowSet};
@@ -33,6 +33,7 @@ impl Execution<'_> {
         let function = call.functions.first().filter(|it| it.is_interpreted && !it.has_row_parameters())?;
         let ty = match function.returns {
             _ if function.parameters.len() != call.arguments.len() => return None,
+            _ if function.declared_types().any(|ty| matches!(ty, SignatureType::Catalog(_))) => return None,
             Returns::Value(ty) => Some(without_modifiers(ty)),
             Returns::Nothing => None,
             _ => return None,
@@ -84,7 +85,7 @@ impl Execution<'_> {
     pub(super) async fn run_plain_call(&self, call: PlainCall) -> Result<RowSet> {
         let PlainCall { function, arguments, name, ty } = call;
         let columns = Vec::from_iter(ty.map(|ty| (name.clone(), ty)));
-        let mut returned = self.call_by_name(&function.name, arguments, &columns).await?;
+        let mut returned = self.begin_calls().call(&function.name, arguments, &columns).await?;
         // A function that returns nothing gives an empty text, unless it is STRICT and was not called.
         let missing = if ty.is_some() { Value::Null } else { Value::Text(String::new()) };
         let value = returned.pop().map_or(Value::Null, |mut row| row.pop().unwrap_or(missing));

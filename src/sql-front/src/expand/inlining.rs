@@ -22,7 +22,8 @@ use std::sync::Arc;
 ///
 /// Errors: those of parsing the body.
 pub(crate) fn inlinable_query(function: &Routine, schema: &dyn Schema) -> Result<Option<Box<Query>>> {
-    let needs_interpreter = function.is_interpreted || function.has_row_parameters();
+    let needs_interpreter =
+        function.is_interpreted || function.has_row_parameters() || function.declared_types().next().is_some();
     if needs_interpreter || function.language != Language::Sql || function.returns == Returns::Nothing {
         return Ok(None);
     }

@@ -8,11 +8,13 @@ use crate::parse::name_scope::NameScope;
 use crate::parse::shadowing;
 use crate::statement::DeclaredType;
 use model::namespace::{PUBLIC_SCHEMA, SearchPath};
+use model::routine::SignatureType;
 use model::user_type::{TypeChange, UserType};
 use model::{ColumnType, Error, Result, Routine, enums, sqlstate};
 use sql_cluster::{Schema, own_search_path};
 use sql_syntax::types::{
-    array_type, column_type, column_type_among, dimensions_and_element, spelling, user_type_name, wide_numeric_type,
+    array_type, catalog_type, column_type, column_type_among, dimensions_and_element, held_as, spelling,
+    user_type_name, wide_numeric_type,
 };
 use sqlparser::ast::DataType;
 use std::cell::RefCell;
@@ -125,9 +127,20 @@ impl StatementParser<'_> {
         Ok(DeclaredType { ty, spelling: spelling(written), domain: None })
     }
 
+    /// Returns a domain or a type of the catalog with the type that holds its values; None for any other type.
+    pub fn signature_type(&self, written: &DataType) -> Option<(ColumnType, SignatureType)> {
+        if let Some(ty) = catalog_type(written).filter(|_| self.rules.uses_binder()) {
+            let name = ty.element().unwrap_or(ty).info()?.sql_name;
+            let name = if ty.is_array() { format!("{name}[]") } else { name.to_owned() };
+            return Some((held_as(ty)?, SignatureType::Catalog(name)));
+        }
+        let domain = self.type_with_decimals(written).ok()?.domain?;
+        Some((domain.ty.with_numeric_as_decimal().without_bit_length(), SignatureType::Domain(domain.name)))
+    }
+
     /// The type of a routine's parameter or result. As in PostgreSQL, it takes bit strings of any length.
     pub fn type_of_parameter(&self, written: &DataType) -> Result<ColumnType> {
         let DeclaredType { ty, domain, .. } = self.type_with_decimals(written)?;
-        self.reject_if(domain.is_some(), "a domain in the signature of a routine").map(|()| ty.without_bit_length())
+        self.reject_if(domain.is_some(), "a domain in the signature of an aggregate").map(|()| ty.without_bit_length())
     }
 }

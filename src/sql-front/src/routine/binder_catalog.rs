@@ -51,6 +51,9 @@ impl<'a> RoutineCatalog<'a> {
         if !is_plain || !matches!(routine.returns, Returns::Value(_) | Returns::Nothing) {
             return Err(unsupported("a function of rows in a typed tree"));
         }
+        if super::has_object_ids(routine) {
+            return Err(unsupported("a function of the catalog's objects in a typed tree"));
+        }
         self.routines.describe(routine, self.types.0, &self.types, self.style)
     }
 }

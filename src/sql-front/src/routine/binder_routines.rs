@@ -11,7 +11,7 @@ use crate::expand::table_use::TableUse;
 use crate::plain_numeric::exact_default_type;
 use crate::result_shape::ResultShape;
 use binder::{Binder, Catalog, RoutineBody, RoutineDescription, RoutineParameter, TableDescription};
-use model::routine::{Parameter, ParameterMode, Returns, Routine};
+use model::routine::{Parameter, ParameterMode, Returns, Routine, SignatureType};
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights};
 use postgres::values::Style;
@@ -77,7 +77,7 @@ impl DescribedRoutines {
             return Ok(known.clone());
         }
         let parameter = |it: &Parameter| -> Result<RoutineParameter> {
-            let ty = operand_type(it.ty);
+            let ty = signature_type(it.ty, it.declared.as_ref());
             // The length of a parameter must not pad its argument.
             let ty = if ty.element().unwrap_or(&ty).base() == Base::BPCHAR { ty.without_modifier() } else { ty };
             let default = || self.bind_default(&written_default(routine, it, schema)?, &ty, catalog, style);
@@ -239,22 +239,31 @@ fn row_type(name: &str, schema: &dyn Schema) -> Result<Type> {
     ))
 }
 
+/// The type of a parameter or a result in a tree. The interpreter checks the constraints of a domain.
+fn signature_type(held: ColumnType, declared: Option<&SignatureType>) -> Type {
+    Base::of_catalog(declared).map_or_else(|| operand_type(held), Type::from)
+}
+
 fn result_type(routine: &Routine, schema: &dyn Schema) -> Result<Type> {
-    let field = |(name, ty): &(String, ColumnType)| Field { name: name.clone(), ty: operand_type(*ty) };
+    let column_type = |at, held| signature_type(held, routine.declared_result(at));
+    let field =
+        |(at, (name, ty)): (usize, &(String, ColumnType))| Field { name: name.clone(), ty: column_type(at, *ty) };
     Ok(match &routine.returns {
         Returns::Nothing | Returns::Trigger => Base::VOID.into(),
-        Returns::Value(ty) | Returns::Values(ty) => operand_type(*ty),
+        Returns::Value(ty) | Returns::Values(ty) => column_type(0, *ty),
         // RETURNS TABLE with one column is a set of its values.
-        Returns::Rows(columns) if columns.len() == 1 => operand_type(columns[0].1),
-        Returns::Rows(columns) => Type::Record(columns.iter().map(field).collect()),
+        Returns::Rows(columns) if columns.len() == 1 => column_type(0, columns[0].1),
+        Returns::Rows(columns) => Type::Record(columns.iter().enumerate().map(field).collect()),
         Returns::RowOf { relation, .. } => row_type(relation, schema)?,
         Returns::Record { .. } if routine.outputs().next().is_none() => Base::RECORD.into(),
         Returns::Record { .. } => {
-            let output = |(output, column): (&Parameter, (String, ColumnType))| match &output.row_type {
+            let output = |(at, (output, column)): (usize, (&Parameter, (String, ColumnType)))| match &output.row_type {
                 Some(table) => row_type(table, schema).map(|ty| Field { name: column.0, ty }),
-                None => Ok(field(&column)),
+                None => Ok(field((at, &column))),
             };
-            Type::Record(routine.outputs().zip(routine.output_columns()).map(output).collect::<Result<_>>()?)
+            Type::Record(
+                routine.outputs().zip(routine.output_columns()).enumerate().map(output).collect::<Result<_>>()?,
+            )
         }
     })
 }

@@ -15,7 +15,7 @@ use model::user_type::UserType;
 use model::{Code, ColumnType, Error, RequiredRights, Result, Table, Value};
 use sql_cluster::Schema;
 use sql_syntax::PUBLIC_SCHEMA;
-use sql_syntax::types::{column_type, column_type_among, dimensions_and_element, user_type_name};
+use sql_syntax::types::{column_type, column_type_among, dimensions_and_element, held_as, user_type_name};
 use sqlparser::ast::DataType;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -214,7 +214,7 @@ fn needs_of_types(body: &Body, schema: &dyn Schema) -> Vec<RequiredRights> {
         let table = match &variable.ty {
             VariableType::Row(table) | VariableType::Column { table, .. } => Some(table.clone()),
             VariableType::Named(written) => user_type_name(written).filter(|name| schema.table(name).is_some()),
-            VariableType::Scalar(_) | VariableType::Record => None,
+            VariableType::Scalar(_) | VariableType::OfCatalog(_) | VariableType::Record => None,
         };
         let need = table.map(|table| usage_of_schema(&table, schema)).filter(|need| !needs.contains(need));
         needs.extend(need);
@@ -225,6 +225,7 @@ fn needs_of_types(body: &Body, schema: &dyn Schema) -> Vec<RequiredRights> {
 fn resolve_type(ty: &VariableType, schema: &dyn Schema) -> Result<StoredType> {
     Ok(match ty {
         VariableType::Scalar(declared) => StoredType::Scalar(declared.clone()),
+        VariableType::OfCatalog(ty) => StoredType::Scalar(plain_type(held_as(*ty).unwrap_or(ColumnType::Text))),
         VariableType::Record => StoredType::Record,
         VariableType::Row(table) => StoredType::Row(table_row_type(table, schema)?),
         VariableType::Column { table, column } => {

@@ -179,6 +179,11 @@ impl Procedure {
     }
 }
 
+/// Whether a parameter or the result is a `regclass` or one of its kin.
+pub(crate) fn has_object_ids(routine: &Routine) -> bool {
+    routine.declared_types().any(|ty| postgres::types::Type::of_signature(ty).is_oid_alias())
+}
+
 /// The steps of a body that is compiled for all callers, and again by a master that has no session.
 fn steps_of_body(routine: &Routine, schema: &dyn Schema) -> AllowedSteps {
     AllowedSteps::with_rules(Rules::new(routine.rules.filter(|rules| rules.has_format_17())), schema)

@@ -10,6 +10,7 @@ mod session;
 mod subqueries;
 
 pub use keys::{Purpose, has_bytewise_equality};
+pub use session::is_server_call;
 
 use crate::forms::{self, Digits, general_form};
 use crate::kernels::{FOLDING_WORK_MAX, Kernel, call_definition};

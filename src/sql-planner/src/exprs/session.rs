@@ -32,7 +32,8 @@ fn text(text: &str) -> Value {
     Value::Text(text.to_owned())
 }
 
-fn is_server_call(node: &Expr) -> bool {
+/// Whether a node calls a user's function, or one with an effect.
+pub fn is_server_call(node: &Expr) -> bool {
     let Operation::Call(entry) = node.operation else { return matches!(node.operation, Operation::Routine(_)) };
     let name = entry.signature.name.as_str();
     entry.body.is_none() && (effect_of(name).is_some() || matches!(name, "pg_sleep_for" | "pg_sleep_until"))

@@ -2,7 +2,8 @@
 
 use super::{Rows, filtered};
 use crate::Planner;
-use binder::relation::{SortKey, Window};
+use crate::exprs::is_server_call;
+use binder::relation::{Computed, Query, Relation, SortKey, Step, Window};
 use datafusion::common::DFSchema;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{self as df, LogicalPlanBuilder, lit};
@@ -27,6 +28,25 @@ impl Planner<'_> {
             }
             _ => Ok(Some(count.expr)),
         }
+    }
+
+    /// Returns the rows of a query, and its outputs as expressions over them. As in PostgreSQL, the rows that OFFSET
+    /// skips make the calls of the outputs too.
+    pub(super) fn rows_and_outputs(&mut self, query: &Query) -> DfResult<(Rows, Vec<Expr>)> {
+        let mut outputs: Vec<Expr> = query.outputs.iter().map(|output| output.value.clone()).collect();
+        let has_calls = |output: &Expr| output.nodes().any(is_server_call);
+        let Relation::Step(input, step @ Step::Limit { offset: Some(_), .. }) = &query.relation else {
+            return Ok((self.relation(&query.relation)?, outputs));
+        };
+        let (Rows { mut plan, order }, mut calls) = (self.relation(input)?, Vec::new());
+        for output in outputs.iter_mut().filter(|output| has_calls(output)) {
+            let (column, ty) = (self.new_id(), output.ty.clone());
+            calls.push(Computed { column, value: std::mem::replace(output, Expr::column(column, ty)) });
+        }
+        if !calls.is_empty() {
+            plan = self.sorted(plan, &order).and_then(|plan| self.compute(plan, &calls))?;
+        }
+        Ok((self.step(Rows { plan, order }, step)?, outputs))
     }
 
     pub(super) fn limit(

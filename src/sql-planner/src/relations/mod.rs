@@ -58,8 +58,8 @@ impl Planner<'_> {
         if self.query.has_write() {
             return Err(crate::unsupported("a write"));
         }
-        let rows = self.relation(&self.query.query.relation)?;
-        let outputs = self.lower_all(self.query.query.outputs.iter().map(|it| &it.value), rows.plan.schema())?;
+        let (rows, outputs) = self.rows_and_outputs(&self.query.query)?;
+        let outputs = self.lower_all(&outputs, rows.plan.schema())?;
         // A subquery among the outputs becomes a join, which must come before the sort.
         let (plan, outputs) = self.extend(rows.plan, &outputs)?;
         let plan = self.sorted(plan, &rows.order)?;

@@ -71,8 +71,8 @@ impl Planner<'_> {
     }
 
     pub(crate) fn derived(&mut self, query: &Query) -> DfResult<Derived> {
-        let Rows { plan, order } = self.relation(&query.relation)?;
-        let exprs = query.outputs.iter().map(|output| &output.value).chain(order.iter().map(|key| &key.value));
+        let (Rows { plan, order }, outputs) = self.rows_and_outputs(query)?;
+        let exprs = outputs.iter().chain(order.iter().map(|key| &key.value));
         let values = self.lower_all(exprs, plan.schema())?;
         if !values.iter().any(|value| depends_on_row_order(&value.expr)) {
             let (plan, columns) = self.project(plan, &values)?;

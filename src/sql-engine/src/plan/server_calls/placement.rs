@@ -14,8 +14,8 @@
 
 use super::unused::drop_unread_calls;
 use super::{
-    called, columns_read, has_calls, has_effect, is_observable, is_restricted, is_server_call, may_write, node_has_calls, plan_calls, with_added_columns,
-    with_columns, with_inputs,
+    called, columns_read, has_calls, has_effect, is_observable, is_restricted, is_server_call, may_write,
+    node_has_calls, plan_calls, with_added_columns, with_columns, with_inputs,
 };
 use crate::plan::distinct_on::SplitDistinctOn;
 use crate::plan::replace::replace_exprs;

@@ -7,8 +7,8 @@
 use super::constants::is_constant;
 use super::sited::{is_sited, site_of};
 use super::{
-    columns_read, expr_calls, find_call_in_plan, has_calls, has_effect, is_observable, is_restricted, is_server_call, name_of, node_has_calls,
-    plan_calls, visible_columns, with_inputs,
+    columns_read, expr_calls, find_call_in_plan, has_calls, has_effect, is_observable, is_restricted, is_server_call,
+    name_of, node_has_calls, plan_calls, visible_columns, with_inputs,
 };
 use crate::plan::replace::map_keeping_names;
 use crate::plan::semantics::evaluation_order::guard_with_case;
@@ -58,6 +58,8 @@ pub struct Call {
     pub expr: Expr,
     /// The name of the result's column.
     pub result: String,
+    /// Whether the result of one call holds for all rows.
+    pub is_constant: bool,
     /// The conditions under which it is evaluated.
     conditions: Vec<Expr>,
     /// The positions of its arguments in `Round::rows`.
@@ -93,11 +95,6 @@ impl Call {
 
     pub fn callee(&self) -> Option<&Callee> {
         callee_of_expr(&self.expr)
-    }
-
-    /// Whether the result of one call holds for all rows.
-    pub fn is_constant(&self) -> bool {
-        is_constant(&self.expr)
     }
 
     /// Returns the arguments in a batch of `Round::rows`.
@@ -288,7 +285,13 @@ impl Extractor<'_> {
         }
         let result = format!("{}:{}", self.name, self.found.len());
         let column = ident(&result);
-        self.found.push(Call { expr, result, conditions: reached.to_vec(), arguments: 0..0 });
+        self.found.push(Call {
+            is_constant: is_constant(&expr),
+            expr,
+            result,
+            conditions: reached.to_vec(),
+            arguments: 0..0,
+        });
         Ok(column)
     }
 

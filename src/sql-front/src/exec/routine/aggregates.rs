@@ -172,6 +172,7 @@ fn returning(expression: &str, types: &[ColumnType], like: &Routine) -> Routine 
         default_expression: None,
         mode: ParameterMode::In,
         row_type: None,
+        declared: None,
     };
     Routine {
         kind: RoutineKind::Function,

@@ -23,6 +23,7 @@ use sql_cluster::Schema;
 use sql_syntax::call::{ExprRewriteHazards, FunctionCall, expression_of};
 use sql_syntax::functions;
 use sql_syntax::parts::{alias, column, derived_table, quoted, select, without_joins};
+use sql_syntax::stored_value::{built_in_type, cast_to};
 use sql_syntax::walk::{self, RewritingVisitor};
 use sql_syntax::{PUBLIC_SCHEMA, literal};
 use sqlparser::ast::{Expr, SelectItem, TableAliasColumnDef, WildcardAdditionalOptions};
@@ -67,7 +68,10 @@ impl Execution<'_> {
                 return Err(invalid(format!("the DEFAULT of parameter \"{}\" is not a single value", parameter.name)));
             }
             let convert = if schema.uses_binder() { cast } else { convert_to_type };
-            let mut query = select_expression(convert(default, parameter.ty)?)?;
+            let mut query = select_expression(match postgres::types::Type::of_catalog(parameter.declared.as_ref()) {
+                Some(ty) => cast_to(default, built_in_type(ty)),
+                None => convert(default, parameter.ty)?,
+            })?;
             nextval::reject_temporary_sequences(&query, &routine.name)?;
             overloads::choose_in_statement(&mut query, &[], &*schema)?;
             needs.extend(rights::required_rights(&Statement::Query(query.clone()), &*schema)?);

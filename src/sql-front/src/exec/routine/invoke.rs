@@ -1,4 +1,4 @@
-//! Calls interpreted functions: from queries, and as the functions and conditions of triggers.
+//! Calls the functions and the conditions of triggers.
 //!
 //! Compiled bodies share the executor's cache with procedures. Those of triggers are compiled for each table, because
 //! the fields of NEW and OLD are part of their bound statements.
@@ -21,9 +21,9 @@ use crate::routine::{self, Procedure};
 use crate::statement::Statement;
 use crate::trigger_call::TriggerCall;
 use futures::future::BoxFuture;
-use model::routine::{Language, Returns, Routine};
+use model::routine::{Language, Routine};
 use model::trigger::{Trigger, TriggerEvent, TriggerLevel, TriggerTiming};
-use model::{Code, ColumnType, Error, Result, Table, Value, sqlstate};
+use model::{Code, Error, Result, Table, Value, sqlstate};
 use postgres::types::Type;
 use sql_cluster::Schema;
 use sql_syntax::call::ExprRewriteHazards;
@@ -32,35 +32,6 @@ use sqlparser::ast::Expr;
 use std::sync::Arc;
 
 impl Execution<'_> {
-    /// Runs an interpreted function with one argument for each input parameter. `columns` are those of the result: one
-    /// for a scalar, none for void. Returns exactly one row unless the function returns a set. The binder's queries
-    /// pass and get the values of typed trees, and no row stands for NULL.
-    ///
-    /// Errors: those of its body, and of the conversions of its arguments and its result.
-    pub(crate) fn call_function<'s>(
-        &'s self,
-        routine: &'s Arc<Routine>,
-        arguments: Vec<Value>,
-        columns: &'s [(String, ColumnType)],
-    ) -> BoxFuture<'s, Result<Vec<Vec<Value>>>> {
-        Box::pin(async move {
-            if routine.returns == Returns::Trigger {
-                let message = format!("function \"{}\" can be called only by a trigger", routine.sql_name());
-                return Err(Error::new(Code::Unsupported, message).with_hint("use it in CREATE TRIGGER"));
-            }
-            let has_operands = self.cluster.schema().uses_binder();
-            if routine.is_strict && arguments.iter().any(Value::is_null) {
-                let has_no_row = routine.returns.is_set() || has_operands;
-                return Ok(if has_no_row { Vec::new() } else { vec![vec![Value::Null; columns.len()]] });
-            }
-            let scope = self.enter_routine(routine, RoutineEntry::Function).await?;
-            let procedure = self.executor.procedure(routine, &*scope.execution("", &[]).cluster.schema())?;
-            let mut cache = ExpressionCache::default();
-            let mut interpreter = Interpreter::new(self, &scope, &procedure, &mut cache);
-            interpreter.run_function(arguments, columns, has_operands).await
-        })
-    }
-
     /// Evaluates the WHEN of a trigger; true if it has none.
     pub(crate) fn trigger_applies<'s>(&'s self, call: &'s TriggerCall<'s>) -> BoxFuture<'s, Result<bool>> {
         Box::pin(async move {

@@ -13,3 +13,5 @@ mod run;
 pub(super) mod scope;
 mod transaction_control;
 mod unchecked;
+
+pub(super) use interpreter::FunctionCalls;

@@ -15,10 +15,12 @@ use model::msgpack::Reader;
 use model::routine::{Language, Routine};
 use model::{Code, ColumnType, Error, Result, Value};
 use postgres::local_time::convert_for_assignment;
+use postgres::types::Type;
 use sql_cluster::ScriptInput;
 use sql_cluster::result::{ResultType, RowSet, StatementResult};
 use sql_cluster::rules::Rules;
 use sql_syntax::literal;
+use sql_syntax::stored_value::{built_in_type, cast_to};
 use sql_syntax::time_zone::defer_instant_literal;
 use sqlparser::ast::Expr;
 use std::sync::Arc;
@@ -37,6 +39,12 @@ impl Execution<'_> {
             let ty = procedure.as_ref().map_or(parameter.ty, |it| it.passed_type(parameter.ty, &*schema));
             let value = match (argument, parameter.default.clone()) {
                 _ if !parameter.mode.is_input() => continue,
+                // The name is looked up in the caller's search path.
+                (Some(expr), _) if let Some(of_object) = Type::of_catalog(parameter.declared.as_ref()) => {
+                    let value = cast_to(expr.clone(), built_in_type(of_object));
+                    let value = if of_object.is_oid_alias() { cast_to(value, built_in_type(Type::OID)) } else { value };
+                    self.assigned(&value, self.params, Some(ty)).await?
+                }
                 (Some(expr), _) => self.assigned(expr, self.params, Some(ty)).await?,
                 (None, Some(Value::Decimal(padded))) if ty != parameter.ty && !routine.has_exact_defaults() => {
                     Value::Decimal(padded.normalized())

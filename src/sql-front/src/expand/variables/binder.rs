@@ -15,6 +15,7 @@ use light::expr::Operator;
 use model::{Code, ColumnType, Error, Result, Value, sqlstate};
 use sql_cluster::Schema;
 use sql_syntax::parts::select;
+use sql_syntax::stored_value::built_in_type;
 use sql_syntax::walk::{self, RewritingVisitor};
 use sql_syntax::{fold_case, literal};
 use sqlparser::ast::{self, AccessExpr, BinaryOperator, DataType, Expr, Ident, Query, Subscript, ValueWithSpan};
@@ -261,6 +262,10 @@ impl<'a> Binder<'a> {
         }
     }
 
+    pub(super) fn catalog_type(&self, variable: usize) -> Option<postgres::types::Type> {
+        self.environment.body.variables.get(variable)?.catalog_type()
+    }
+
     pub(super) fn is_trigger_arguments(&self, variable: usize) -> bool {
         let body = self.environment.body;
         let is_given = body.new_row.is_some() && !body.block.variables.contains(&variable);
@@ -369,7 +374,13 @@ impl RewritingVisitor for Binder<'_> {
         }
         match self.reference(expr)? {
             Some(Reference { variable, field: Some(field) }) => *expr = self.field(variable, &field)?,
-            Some(Reference { variable, field: None }) => *expr = self.placeholder(Input::Variable(variable)),
+            Some(Reference { variable, field: None }) => {
+                let value = self.placeholder(Input::Variable(variable));
+                *expr = match self.catalog_type(variable) {
+                    Some(ty) => cast(value, built_in_type(ty)),
+                    None => value,
+                };
+            }
             None => {}
         }
         Ok(())

@@ -160,7 +160,8 @@ impl Binder<'_> {
         expected: Expected,
         compile: fn(Expr) -> F,
     ) -> Result<Computation<F>> {
-        if let Some(variable) = self.record_named(expr).or_else(|| self.variable(expr)) {
+        let named = self.record_named(expr).or_else(|| self.variable(expr));
+        if let Some(variable) = named.filter(|variable| self.catalog_type(*variable).is_none()) {
             return Ok(Computation::Variable(variable));
         }
         if self.is_record(expr) {

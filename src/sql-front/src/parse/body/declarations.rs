@@ -13,12 +13,12 @@ use model::numeric::column::DeclaredDigits;
 use model::rules::SqlRules;
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{ColumnType, Result, sqlstate};
-use postgres::types::Type;
 use sql_syntax::collation::check_collation;
 use sql_syntax::dialect::PicodataDialect;
 use sql_syntax::position::{from_parser_error, syntax_error};
 use sql_syntax::types::{
-    catalog_type, column_type, dimensions_and_element, is_plain_numeric, spelling, user_type_name, wide_numeric_type,
+    catalog_type, column_type, dimensions_and_element, held_as, is_plain_numeric, spelling, user_type_name,
+    wide_numeric_type,
 };
 use sqlparser::ast::DataType;
 use sqlparser::parser::Parser;
@@ -40,13 +40,12 @@ fn variable_type(written: DataType, has_wide_numbers: bool) -> Result<VariableTy
         return Ok(VariableType::Scalar(plain_type(ColumnType::Numeric { digits: Some(digits) }.array())));
     }
     let (dimensions, element) = dimensions_and_element(&written);
-    let stand_in = match catalog_type(element) {
-        Some(Type::NAME | Type::CHAR) => Some(ColumnType::Text),
-        Some(Type::OID) => Some(ColumnType::BigInt),
-        _ => None,
-    };
-    if let Some(ty) = stand_in {
-        return Ok(VariableType::Scalar(plain_type(if dimensions > 0 { ty.array() } else { ty })));
+    let of_catalog = catalog_type(element).and_then(|ty| if dimensions > 0 { ty.array() } else { Some(ty) });
+    match of_catalog.and_then(|ty| Some((ty, held_as(ty)?))) {
+        // Only the rules of the PostgreSQL port look names up.
+        Some((ty, _)) if ty.is_oid_alias() && has_wide_numbers => return Ok(VariableType::OfCatalog(ty)),
+        Some((ty, held)) if !ty.is_oid_alias() => return Ok(VariableType::Scalar(plain_type(held))),
+        _ => {}
     }
     if user_type_name(&written).is_some() {
         return Ok(VariableType::Named(written));
@@ -201,7 +200,10 @@ impl BodyParser<'_> {
     }
 
     pub(super) fn may_be_record(&self, variable: usize) -> bool {
-        !matches!(self.variables[variable].ty, VariableType::Scalar(_) | VariableType::Column { .. })
+        !matches!(
+            self.variables[variable].ty,
+            VariableType::Scalar(_) | VariableType::OfCatalog(_) | VariableType::Column { .. }
+        )
     }
 
     fn find_target(&self, parts: &[String]) -> Option<Target> {

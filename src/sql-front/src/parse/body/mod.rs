@@ -36,10 +36,12 @@ use crate::parse::tokens::current_user::CURRENT_USER;
 use crate::parse::type_scope::TypeScope;
 use crate::plain_numeric::PLAIN_NUMERIC;
 use crate::statement::{DeclaredType, Statement};
-use model::routine::{Language, Parameter, Returns, Routine, RoutineKind};
+use model::routine::{Language, Parameter, Returns, Routine, RoutineKind, SignatureType};
 use model::{Code, ColumnType, Error, Result, sqlstate};
+use postgres::types::Type;
 use sql_cluster::Schema;
 use sql_cluster::rules::Rules;
+use sql_syntax::stored_value::named_type;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -75,7 +77,7 @@ fn parse_routine(
     let parameters: Vec<&Parameter> = parameters.collect();
     let variable = |it: &&Parameter| match &it.row_type {
         Some(table) => Variable::new(&it.name, VariableType::Row(table.clone())),
-        None => Variable::new(&it.name, VariableType::Scalar(parameter_type(it.ty, routine))),
+        None => Variable::new(&it.name, variable_type(it.ty, it.declared.as_ref(), routine)),
     };
     let mut parser = BodyParser::new(routine, label, shadowed, parameters.iter().map(variable).collect())?;
     parser.types = types;
@@ -99,6 +101,15 @@ fn parse_routine(
         }
     }
     Ok(parser.finish(block))
+}
+
+/// The type of the variable for a parameter, or for a column of RETURNS TABLE.
+fn variable_type(ty: ColumnType, declared: Option<&SignatureType>, routine: &Routine) -> VariableType {
+    match (declared, Type::of_catalog(declared)) {
+        (Some(SignatureType::Domain(name)), _) => VariableType::Named(named_type(name)),
+        (_, Some(ty)) if !ty.is_array() => VariableType::OfCatalog(ty),
+        _ => VariableType::Scalar(parameter_type(ty, routine)),
+    }
 }
 
 /// As in PostgreSQL, parameters have no length or scale, except those of a procedure that does not ignore them.
@@ -163,6 +174,7 @@ pub(crate) fn anonymous_routine(text: &str, language: Language) -> Routine {
         language,
         parameters: Vec::new(),
         returns: Returns::Nothing,
+        declared_results: Vec::new(),
         body: text.to_owned(),
         place: None,
         named_in_format: None,
@@ -347,8 +359,8 @@ impl<'a> BodyParser<'a> {
         self.declare_found();
         match &routine.returns {
             Returns::Rows(columns) if routine.kind == RoutineKind::Function => {
-                for (name, ty) in columns {
-                    let column = Variable::new(name, VariableType::Scalar(parameter_type(*ty, routine)));
+                for (position, (name, ty)) in columns.iter().enumerate() {
+                    let column = Variable::new(name, variable_type(*ty, routine.declared_result(position), routine));
                     let at = self.declare(column);
                     self.outputs.push(at);
                 }

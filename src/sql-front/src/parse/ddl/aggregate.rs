@@ -94,6 +94,7 @@ fn unnamed_parameter(at: usize, ty: ColumnType) -> Parameter {
         default_expression: None,
         mode: ParameterMode::In,
         row_type: None,
+        declared: None,
     }
 }
 

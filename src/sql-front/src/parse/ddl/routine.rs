@@ -15,11 +15,13 @@ use crate::statement::routines::{
     ColumnReference, DeferredDefinition, RoutineAttributes, WrittenParameter, WrittenType,
 };
 use crate::statement::{Call, DefaultDraft, RoutineName, SchemaAction, SchemaStatement, Statement};
-use model::routine::{Language, OnTableClause, Parameter, ParameterMode, Returns, Routine, RoutineKind, Volatility};
+use model::routine::{
+    Language, OnTableClause, Parameter, ParameterMode, Returns, Routine, RoutineKind, SignatureType, Volatility,
+};
 use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Result, sqlstate};
 use sql_syntax::printing::to_sql;
-use sql_syntax::types::{LENGTH_MAX, column_type, spelling};
+use sql_syntax::types::{LENGTH_MAX, catalog_type, column_type, spelling};
 use sql_syntax::walk::{self, ReadingVisitor};
 use sqlparser::ast::{Expr, Query, Value, ValueWithSpan};
 use sqlparser::parser::Parser;
@@ -68,13 +70,14 @@ pub(crate) fn create_routine(
     if language == Language::Lua && kind == RoutineKind::Function {
         return Err(source.unsupported("a function in Lua", None).with_hint("create a procedure, and CALL it"));
     }
-    let routine = Routine {
+    let mut routine = Routine {
         id: 0,
         name,
         kind,
         language,
         parameters: signature.parameters,
         returns,
+        declared_results: Vec::new(),
         body,
         place,
         named_in_format: None,
@@ -91,6 +94,7 @@ pub(crate) fn create_routine(
         settings: Vec::new(),
         is_interpreted: false,
     };
+    signature.declared.into_iter().for_each(|(position, ty)| routine.declare_type(position, ty));
     let takes_row_outputs = language == Language::Plpgsql && matches!(routine.returns, Returns::Record { .. });
     if routine.has_row_outputs() && !(takes_row_outputs && routine.outputs().count() > 1) {
         let error = source.unsupported("a row as the only output, or as that of a procedure or an SQL function", None);
@@ -153,6 +157,8 @@ struct Signature {
     outputs: Vec<WrittenType>,
     /// See `DeferredDefinition::column_types`.
     column_types: Vec<(usize, ColumnReference)>,
+    /// The types that are no `ColumnType`, with the same positions.
+    declared: Vec<(usize, SignatureType)>,
     type_count: usize,
     /// Whether it is that of a function for which `Routine::ignores_modifiers` will hold.
     ignores_lengths: bool,
@@ -163,6 +169,10 @@ impl Signature {
     fn add_type(&mut self, source: &StatementParser, written: &WrittenType) -> Result<ColumnType> {
         self.type_count += 1;
         match written {
+            WrittenType::Named(written) if let Some((ty, declared)) = source.signature_type(written) => {
+                self.declared.push((self.type_count - 1, declared));
+                Ok(ty)
+            }
             // Only its length tells a VARCHAR from TEXT.
             WrittenType::Named(written) if self.ignores_lengths && spelling(written) == Some(TypeSpelling::Varchar) => {
                 let ty = ColumnType::Varchar { length: LENGTH_MAX as u32 };
@@ -188,6 +198,7 @@ impl Signature {
             default_expression: None,
             mode: written.mode.unwrap_or_default(),
             row_type,
+            declared: None,
         };
         if parameter.row_type.is_some() && default.is_some() {
             source.reject_if(!default.as_ref().is_some_and(is_null), "a default other than NULL for a row")?;
@@ -195,7 +206,11 @@ impl Signature {
         } else if let Some(default) = default {
             let place = Place { target: Some(parameter.ty), ..Place::default() };
             let mut default = with_fixed_times(&default, place, source.rules)?;
-            let is_type_known = !matches!(written.ty, WrittenType::OfColumn(_));
+            let is_type_known = match &written.ty {
+                // The name of an object is looked up in each call.
+                WrittenType::Named(ty) => catalog_type(ty).is_none_or(|ty| !ty.is_oid_alias()),
+                other => !matches!(other, WrittenType::OfColumn(_)),
+            };
             let ty = if source.rules.has_wide_numbers() { default_type(parameter.ty, &default) } else { parameter.ty };
             match is_type_known.then(|| compile_default(&default, ty, AllowedSteps::Sql(source.rules))) {
                 Some(Ok(DefaultDraft::Constant(value))) => parameter.default = Some(value),

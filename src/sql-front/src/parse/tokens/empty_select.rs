@@ -1,4 +1,4 @@
-//! Accepts `EXISTS (SELECT FROM ...)`, PostgreSQL's usual way to test for rows. Other queries need a column.
+//! Gives `EXISTS (SELECT FROM ...)` a column, so that it has the same plan and stored text as `EXISTS (SELECT NULL ...)`.
 
 use crate::parse::word_is;
 use sqlparser::tokenizer::{Token, TokenWithSpan};

@@ -128,7 +128,10 @@ impl Interpreter<'_> {
             if let Some(position) = self.field_position(target)? {
                 return Ok(Change::Field { record: variable, position, value: self.assigned_value(source, declared)? });
             }
-            Datum::Scalar(self.assigned_scalar(source, declared)?)
+            Datum::Scalar(match self.compiled.body.variables[variable].catalog_type() {
+                Some(ty) => self.as_catalog_type(source, ty)?,
+                None => self.assigned_scalar(source, declared)?,
+            })
         };
         if converted.is_null() && self.compiled.body.variables[variable].is_not_null {
             let message = format!("variable \"{}\" is NOT NULL, but the value is NULL", self.name_of(variable));

@@ -86,9 +86,8 @@ impl Interpreter<'_> {
     ) -> BoxFuture<'s, Result<Value>> {
         Box::pin(async move {
             let scope = self.scope.enter_callee(&callee.procedure.routine)?;
-            // Only PostgreSQL's clients have a clock that stands still in a transaction.
-            let now_us = if self.has_session { self.now_us } else { postgres::session::now_us() };
-            let start = Start { rules: callee.rules, now_us, has_session: self.has_session };
+            let start =
+                Start { rules: callee.rules, now_us: self.now_us, has_session: self.has_session }.for_next_call();
             let mut interpreter = Interpreter::with_cache(&scope, &callee.procedure, start, &mut callee.cache);
             interpreter.run_for_expression(arguments, called.result).await
         })

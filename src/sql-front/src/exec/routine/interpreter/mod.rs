@@ -8,9 +8,11 @@
 //! | `control`, `loops` | blocks, conditions and jumps; all loops |
 //! | `expressions`, `assignments`, `appends` | read and write variables |
 //! | `trees`, `calls`, `cache` | evaluate typed trees; call their functions; run steps without a lookup |
+//! | `query_calls` | runs the functions that a query calls |
 //! | `statements`, `dynamic`, `cursors` | SQL statements and their rows; EXECUTE; cursors |
 //! | `writes`, `positioned` | compute the values of a write without a query; WHERE CURRENT OF |
 //! | `record_types` | the types that a RECORD takes from a statement |
+//! | `signature_types` | domains and the catalog's types in results and variables |
 //! | `errors` | RAISE, handlers and diagnostics |
 //! | `results` | the rows that the routine returns |
 //! | `triggers` | the variables and the transition tables of a trigger |
@@ -28,8 +30,10 @@ mod expressions;
 mod loops;
 mod memory;
 mod positioned;
+mod query_calls;
 mod record_types;
 mod results;
+mod signature_types;
 mod statements;
 mod trees;
 mod triggers;
@@ -37,6 +41,7 @@ mod writes;
 
 pub(super) use cache::ExpressionCache;
 pub(super) use expressions::holds;
+pub(in crate::exec) use query_calls::FunctionCalls;
 
 use super::scope::RoutineScope;
 use crate::body::datum::{Datum, Scalar};
@@ -96,10 +101,24 @@ pub(super) struct Interpreter<'a> {
 }
 
 /// The caller's state at the beginning of a call.
+#[derive(Clone, Copy)]
 struct Start {
     rules: Rules,
     now_us: i64,
     has_session: bool,
+}
+
+impl Start {
+    fn of(caller: &Execution<'_>, procedure: &Procedure) -> Self {
+        let schema = caller.cluster.schema();
+        let has_session = schema.client_session().is_some();
+        Self { rules: procedure.rules_for(&*schema), now_us: schema.now_us(), has_session }
+    }
+
+    /// Only PostgreSQL's clients have a clock that stands still in a transaction.
+    fn for_next_call(self) -> Self {
+        if self.has_session { self } else { Self { now_us: postgres::session::now_us(), ..self } }
+    }
 }
 
 impl<'a> Interpreter<'a> {
@@ -110,10 +129,7 @@ impl<'a> Interpreter<'a> {
         procedure: &'a Procedure,
         cache: &'a mut ExpressionCache,
     ) -> Self {
-        let schema = caller.cluster.schema();
-        let has_session = schema.client_session().is_some();
-        let start = Start { rules: procedure.rules_for(&*schema), now_us: schema.now_us(), has_session };
-        Self::with_cache(scope, procedure, start, cache)
+        Self::with_cache(scope, procedure, Start::of(caller, procedure), cache)
     }
 
     /// `cache` is new, or that of an earlier call of the same procedure.

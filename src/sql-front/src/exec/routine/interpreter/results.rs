@@ -77,7 +77,7 @@ impl Interpreter<'_> {
         self.run().await?;
         let Some(ty) = ty else { return Ok(Value::Text(String::new())) };
         if let Some(returned) = self.returned.take() {
-            return self.result_value(self.scalar_of(returned)?, ty);
+            return self.result_value(self.as_declared_result(self.scalar_of(returned)?, 0)?, ty);
         }
         self.complete_result()?;
         Ok(self.result.values.pop().and_then(|mut row| row.pop()).unwrap_or(Value::Null))
@@ -208,7 +208,7 @@ impl Interpreter<'_> {
     fn converted(&self, row: Vec<Scalar>) -> Result<Vec<Value>> {
         self.check_width(row.len())?;
         let convert = |(at, (scalar, ty)): (usize, (Scalar, &ColumnType))| {
-            let value = self.result_value(scalar, *ty)?;
+            let value = self.result_value(self.as_declared_result(scalar, at)?, *ty)?;
             match self.result.spellings.get(at) {
                 // The table declares this scale, so its zeros are no padding.
                 Some(None) if *ty == PLAIN_NUMERIC => value.coerce(*ty),

@@ -30,6 +30,10 @@ pub trait FunctionCaller: Sync {
     /// Must precede calls of `pg_notify`. They count as writes, which a statement undoes before it is computed again.
     fn before_notification(&self);
 
+    /// Must follow each call that has returned true. A statement releases its session's advisory locks before it is
+    /// computed again.
+    fn after_server_call(&self, call: &ServerCall);
+
     /// Called before calls that run statements or wait for other sessions. `resume_query` follows them.
     async fn pause_query(&self) {}
 

@@ -41,6 +41,8 @@ pub struct InterpretedCall {
     pub is_row: bool,
     pub is_set: bool,
     pub is_volatile: bool,
+    /// Whether it is volatile, and its body may do more than read and compute.
+    pub has_effects: bool,
 }
 
 /// An `InterpretedCall` without its arguments.
@@ -51,6 +53,7 @@ pub struct Callee {
     pub is_row: bool,
     pub is_set: bool,
     pub is_volatile: bool,
+    pub has_effects: bool,
     /// Tells a volatile call from equal ones elsewhere in its query. The copies that rewrites make of it keep this.
     pub site: Option<usize>,
 }
@@ -72,12 +75,12 @@ impl InterpretedCall {
     }
 
     fn into_parts(self) -> Result<(Callee, Expr)> {
-        let Self { function: name, arguments, columns, is_row, is_set, is_volatile } = self;
+        let Self { function: name, arguments, columns, is_row, is_set, is_volatile, has_effects } = self;
         if is_row && columns.is_empty() {
             let message = format!("the record that function \"{name}\" returns has no known columns");
             return Err(Error::new(Code::Unsupported, message).with_hint("call it in FROM, and define its columns"));
         }
-        let callee = Callee { function: name, columns, is_row, is_set, is_volatile, site: None };
+        let callee = Callee { function: name, columns, is_row, is_set, is_volatile, has_effects, site: None };
         let call = function(callee.name()?, unnamed(arguments));
         Ok((callee, call))
     }
@@ -205,7 +208,15 @@ mod tests {
 
     fn call(is_row: bool, is_set: bool) -> InterpretedCall {
         let columns = vec![("tags".to_owned(), ColumnType::Uuid.array())];
-        InterpretedCall { function: "f".to_owned(), arguments: Vec::new(), columns, is_row, is_set, is_volatile: true }
+        InterpretedCall {
+            function: "f".to_owned(),
+            arguments: Vec::new(),
+            columns,
+            is_row,
+            is_set,
+            is_volatile: true,
+            has_effects: true,
+        }
     }
 
     #[test]

@@ -110,14 +110,8 @@ pub fn has_side_effects_without_from(query: &Query) -> Result<bool> {
     Finder::of(query).map(|found| found.has_effect && !found.has_from)
 }
 
-/// Whether a query takes an advisory lock that must be released as often as it is taken.
-pub fn takes_session_lock(query: &Query) -> Result<bool> {
-    Finder::of(query).map(|found| found.has_session_lock)
-}
-
 #[derive(Default)]
 struct Finder {
-    has_session_lock: bool,
     has_effect: bool,
     has_from: bool,
 }
@@ -139,9 +133,7 @@ impl walk::ReadingVisitor for Finder {
         if let Expr::Function(function) = expr
             && let Some(ObjectNamePart::Identifier(name)) = function.name.0.last()
         {
-            let effect = effect_of(&super::fold_case(name).text);
-            self.has_effect |= effect.is_some();
-            self.has_session_lock |= matches!(effect, Some(Effect::Lock { is_for_transaction: false, .. }));
+            self.has_effect |= effect_of(&super::fold_case(name).text).is_some();
         }
         Ok(())
     }

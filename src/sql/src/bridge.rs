@@ -6,7 +6,7 @@ use model::msgpack::Reader;
 use model::{ColumnType, Error, ExecutorChoice, Result, Value};
 use postgres::types::{Field, Type};
 use sql_cluster::result::{ResultColumn, RowSet, RowSink};
-use sql_cluster::{CallSeries, Cluster, FunctionCaller, Schema};
+use sql_cluster::{CallSeries, Cluster, FunctionCaller, Schema, ServerCall};
 use sql_engine::{Engine, Limits, QueryInput, QueryOutput, encode};
 use sql_front::exec::slots::{QuerySlot, QuerySlots};
 use sql_front::queries::{QueryEngine, QueryRequest, RowStream};
@@ -223,6 +223,10 @@ impl FunctionCaller for SlotReleasingCaller<'_, '_> {
 
     fn before_notification(&self) {
         self.caller.before_notification();
+    }
+
+    fn after_server_call(&self, call: &ServerCall) {
+        self.caller.after_server_call(call);
     }
 
     async fn pause_query(&self) {

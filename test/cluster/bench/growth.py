@@ -103,6 +103,7 @@ WORKLOADS = [
     Workload("PL/pgSQL: a loop of SELECTs by key", 100, "SELECT look_up({size})"),
     Workload("PL/pgSQL: a loop of SELECTs by an index", 100, "SELECT search({size})"),
     Workload("PL/pgSQL: a loop of calls", 1_000, "SELECT call_often({size})"),
+    Workload("PL/pgSQL: a call for each row of a query", 1_000, f"SELECT sum(plus_one(g)) FROM {SERIES}"),
     Workload("PL/pgSQL: a function with a SELECT and an UPDATE", 1, "SELECT bump({size})"),
     Workload("UPDATE without a trigger", 1_000, "UPDATE plain SET n = n + 1 WHERE id <= {size}"),
     Workload("UPDATE with a trigger that sets a column", 1_000, "UPDATE stamped SET n = n + 1 WHERE id <= {size}"),

@@ -77,6 +77,10 @@ def test_a_call_below_a_limit_takes_only_the_locks_of_its_rows(sessions):
     sessions[0].execute("SELECT pg_advisory_unlock_all()")
 
 
+JOBS = """DROP TABLE IF EXISTS job;
+    CREATE TABLE job (id int PRIMARY KEY, priority numeric, runs int);
+    INSERT INTO job SELECT n, n * 0.5, 0 FROM generate_series(1, 50) n;
+    CREATE OR REPLACE FUNCTION try_lock(n int) RETURNS bool LANGUAGE sql AS 'SELECT pg_try_advisory_lock(n)'"""
 QUEUE = "WITH candidates AS MATERIALIZED (SELECT id FROM job ORDER BY priority DESC LIMIT 100)"
 FREE_JOB = f"{QUEUE} SELECT id FROM candidates WHERE pg_try_advisory_lock(id) LIMIT 1"
 
@@ -86,6 +90,8 @@ FREE_JOB = f"{QUEUE} SELECT id FROM candidates WHERE pg_try_advisory_lock(id) LI
     [
         FREE_JOB,
         f"SELECT id FROM job WHERE id IN ({FREE_JOB}) ORDER BY priority DESC LIMIT 1",
+        "SELECT * FROM (SELECT id FROM job WHERE pg_try_advisory_lock(id) ORDER BY priority DESC LIMIT 5) five LIMIT 1",
+        "SELECT id FROM job WHERE try_lock(id) ORDER BY priority DESC LIMIT 1 FOR UPDATE SKIP LOCKED",
         f"UPDATE job SET runs = runs + 1 WHERE id = ({FREE_JOB}) RETURNING id",
         "SELECT id FROM job WHERE runs >= 0 AND pg_try_advisory_lock(id) ORDER BY priority DESC LIMIT 1",
         "SELECT id FROM job WHERE pg_try_advisory_xact_lock(id) ORDER BY priority DESC LIMIT 1 FOR UPDATE SKIP LOCKED",
@@ -93,14 +99,36 @@ FREE_JOB = f"{QUEUE} SELECT id FROM candidates WHERE pg_try_advisory_lock(id) LI
 )
 def test_each_worker_of_a_queue_locks_one_job(sessions, claim):
     first, second = sessions[:2]
-    first.execute("DROP TABLE IF EXISTS job; CREATE TABLE job (id int PRIMARY KEY, priority numeric, runs int)")
-    first.execute("INSERT INTO job SELECT n, n * 0.5, 0 FROM generate_series(1, 50) n")
+    first.execute(JOBS)
     locked = "SELECT objid FROM pg_locks WHERE locktype = 'advisory' ORDER BY objid DESC"
     with first.transaction(), second.transaction():
         assert [it.execute(claim).fetchall() for it in (first, second)] == [[(50,)], [(49,)]]
         assert first.execute(locked).fetchall() == [(50,), (49,)]
     for connection in (first, second):
         connection.execute("SELECT pg_advisory_unlock_all()")
+
+
+@pytest.mark.parametrize(
+    "claim",
+    [
+        f"UPDATE job SET runs = runs + 1 WHERE id = ({FREE_JOB}) RETURNING id",
+        f"DELETE FROM job WHERE id IN ({FREE_JOB}) AND runs >= 0 RETURNING id",
+        f"SELECT id FROM job WHERE id = ({FREE_JOB}) AND runs >= 0 FOR UPDATE",
+        "SELECT id FROM job WHERE runs >= 0 AND pg_try_advisory_lock(id) ORDER BY priority DESC LIMIT 1 FOR UPDATE",
+        "UPDATE job SET runs = runs + 1 WHERE id = 50 AND pg_advisory_lock(id)::text = '' RETURNING id",
+    ],
+)
+def test_a_statement_that_waits_for_a_row_takes_its_lock_once(sessions, claim):
+    worker, writer = sessions[:2]
+    worker.execute(JOBS)
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        with writer.transaction():
+            writer.execute("UPDATE job SET runs = 5 WHERE id = 50")
+            claimed = pool.submit(lambda: worker.execute(claim).fetchall())
+            waiting = "SELECT FROM pg_locks WHERE NOT granted"
+            wait_until(lambda: writer.execute(waiting).rowcount, "the wait for the row")
+        assert claimed.result() == [(50,)]
+    assert [worker.execute("SELECT pg_advisory_unlock(50)").fetchone()[0] for _ in range(2)] == [True, False]
 
 
 def test_a_subquery_that_no_row_needs_takes_no_lock(sessions):

@@ -82,8 +82,8 @@ def test_a_test_of_rows_fails_only_in_a_branch_that_is_taken(pair):
         "SELECT CASE WHEN id < {limit} THEN {q} END FROM t ORDER BY id",
         "SELECT coalesce(nullif(id < {limit}, true), {q}) FROM t ORDER BY id",
         "SELECT count(*) FROM t WHERE CASE WHEN id >= {limit} THEN true ELSE NOT {q} END",
-        "DELETE FROM t WHERE CASE WHEN id < {limit} THEN {q} AND false END",
+        "SELECT (SELECT bool_or(CASE WHEN id < {limit} THEN {q} END) FROM t)",
+        "UPDATE t SET n = n WHERE CASE WHEN id < {limit} THEN {q} END",
     ]
-    cases = itertools.product(statements[:3], tests, [0, 5])
+    cases = itertools.product(statements, tests, [0, 5])
     assert_same(pair, [text.format(q=test, limit=limit) for text, test, limit in cases])
-    assert_same(pair, [statements[3].format(q=test, limit=0) for test in tests])

@@ -106,6 +106,8 @@ CONDITIONS = [
     "SELECT n FROM {rows} WHERE (SELECT seen(n) FROM item WHERE id = 1) % 3 = 0",
     "SELECT k FROM (SELECT seen(n) AS k FROM {rows}) called WHERE k % 3 = 0",
     "SELECT n FROM {rows} WHERE seen(n) < 0",
+    "SELECT n FROM {rows} WHERE seen(n) > 1 AND EXISTS (SELECT FROM item)",
+    "SELECT * FROM (SELECT n FROM {rows} WHERE seen(n) % 2 = 0 LIMIT 5) first_five",
 ]
 LIMITS = ["LIMIT 1", "LIMIT 2 OFFSET 1", "LIMIT 100", "LIMIT (SELECT 2)", "LIMIT 9223372036854775807", "OFFSET 2"]
 # A batch of rows goes through one call after the other, so only the calls are the same, and not their order.
@@ -158,3 +160,37 @@ def test_a_setting_is_read_after_the_function_that_makes_it(pair):
             f"SELECT {read} FROM put(11)",
         ],
     )
+
+
+@pytest.mark.parametrize(
+    "test", ["NOT EXISTS (SELECT FROM log WHERE seen = n + 100)", "n NOT IN (SELECT -id FROM item)"]
+)
+def test_a_subquery_beside_a_call_keeps_the_order(pair, test):
+    execute_in_both(pair, DEFINITIONS)
+    rows = "WITH sorted AS MATERIALIZED (SELECT n FROM generate_series(1, 50) n ORDER BY n % 7, n)"
+    assert_same(pair, [f"{rows} SELECT n FROM sorted WHERE {test} AND seen(n) > 7 LIMIT 3"])
+
+
+def test_a_function_without_effects_may_stand_anywhere_below_a_limit(pair):
+    execute_in_both(pair, DEFINITIONS)
+    execute_in_both(pair, "CREATE FUNCTION same(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN n; END'")
+    assert_same(
+        pair,
+        [
+            "SELECT id FROM item WHERE same(id) IN (SELECT id + 2 FROM item) LIMIT 1",
+            "SELECT count(*) OVER () FROM item WHERE same(id) > 1 LIMIT 1",
+            "SELECT (SELECT 1 FROM item WHERE same(id) >= o.id LIMIT 1) FROM item o",
+        ],
+    )
+
+
+def test_no_state_of_a_function_outlasts_its_row(pair):
+    bodies = {
+        "fresh": "DECLARE total int := 0; r record; BEGIN total := total + n; RETURN total || ' ' || FOUND; END",
+        "zoned": "BEGIN RETURN timestamptz '2020-01-01 00:00Z' + n * interval '1 hour'; END",
+        "moved": """BEGIN
+            IF n % 3 = 0 THEN PERFORM set_config('TimeZone', 'Etc/GMT-' || n, false); END IF; RETURN n; END""",
+    }
+    for name, body in bodies.items():
+        execute_in_both(pair, f"CREATE FUNCTION {name}(n int) RETURNS text STRICT LANGUAGE plpgsql AS $${body}$$")
+    assert_same(pair, ["SELECT fresh(nullif(n, 4)), zoned(n), moved(n), zoned(n) FROM generate_series(1, 12) n"])

@@ -97,7 +97,8 @@ def test_a_table_is_passed_by_its_identity(pair):
             f"CREATE FUNCTION watch(t regclass) RETURNS void LANGUAGE plpgsql AS $$ {watch} $$",
             "SELECT watch('item')",
             "INSERT INTO item VALUES (1) RETURNING label",
-            f"CREATE FUNCTION arity(t regclass DEFAULT 'item') RETURNS bigint SET search_path = '' RETURN ({columns})",
+            "CREATE FUNCTION arity(t regclass DEFAULT 'item'::text) RETURNS bigint"
+            f" SET search_path = '' RETURN ({columns})",
             """SELECT arity(), arity('"Odd name"')""",
             ("SELECT arity(%s)", ["item"]),
             f"CREATE FUNCTION rename(t regclass) RETURNS text LANGUAGE plpgsql AS $$ {rename} $$",
@@ -114,10 +115,54 @@ def test_a_table_is_passed_by_its_identity(pair):
 
 def test_overloads_differ_in_the_types_of_the_catalog(pair):
     execute_in_both(pair, DOMAINS)
-    for name in ("text", "name", "regclass", "bigint"):
+    for name in ("name", "oid", "date"):
         execute_in_both(pair, f"CREATE FUNCTION kind(x {name}) RETURNS text LANGUAGE sql AS $$ SELECT '{name}' $$")
-    calls = [f"SELECT kind({it})" for it in ("'item'", "'item'::name", "'item'::regclass", "1::bigint")]
-    assert_same(pair, [*calls, "DROP FUNCTION kind(name)", "ALTER FUNCTION kind(regclass) RENAME TO other", *calls])
+    calls = [f"SELECT kind({it})" for it in ("'item'::text", "'item'::name", "'item'::regclass", "current_date")]
+    changes = ["DROP FUNCTION kind(pg_catalog.name)", "ALTER FUNCTION kind(oid) RENAME TO other"]
+    assert_same(pair, [*calls, *changes, calls[-1], "SELECT other(1)", DESCRIPTION])
+
+
+def test_a_variable_keeps_its_type_in_execute_and_case(pair):
+    execute_in_both(pair, DOMAINS)
+    body = """DECLARE n int; BEGIN
+        EXECUTE 'SELECT count(*) FROM pg_attribute WHERE attrelid = $1 AND attnum > $2' INTO n USING t, 0;
+        CASE t WHEN 'item'::regclass THEN RETURN n; ELSE RETURN -n; END CASE; END"""
+    for connection in pair:
+        connection.execute(
+            f"CREATE FUNCTION f(t pg_catalog.regclass) RETURNS pg_catalog.int4 LANGUAGE plpgsql AS $${body}$$"
+        )
+    assert_same(pair, ["""SELECT f('item'), f('"Odd name"'), f(NULL)"""])
+
+
+def test_a_strict_function_checks_its_domains(pair):
+    execute_in_both(pair, DOMAINS)
+    assert_same(
+        pair,
+        [
+            "CREATE FUNCTION f(c code, p positive) RETURNS int STRICT LANGUAGE plpgsql AS 'BEGIN RETURN p; END'",
+            "CREATE FUNCTION g(c text) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN f(c, 1); END'",
+            *(f"SELECT {call}" for call in ("f(NULL, 1)", "f('a', NULL)", "g('a')", "g(NULL)")),
+            "SELECT f(c, 1) FROM unnest(ARRAY['a', NULL]) c",
+        ],
+    )
+
+
+def test_a_view_keeps_its_table_and_a_default_reads_the_session(pair):
+    execute_in_both(pair, DOMAINS)
+    relation = "SELECT relname FROM pg_catalog.pg_class WHERE oid = t"
+    assert_same(
+        pair,
+        [
+            f"CREATE FUNCTION name_of(t regclass) RETURNS name LANGUAGE sql AS '{relation}'",
+            "CREATE VIEW v AS SELECT name_of('item') AS a, name_of(t => 'item') AS b, c FROM name_of('item') c",
+            "ALTER TABLE item RENAME TO renamed",
+            "SELECT * FROM v",
+            "CREATE FUNCTION place(s name DEFAULT current_schema()) RETURNS bool RETURN s = current_schema()",
+            "SELECT place()",
+            "SELECT set_config('search_path', 'pg_catalog,' || current_schema(), false) IS NULL",
+            "SELECT place(), * FROM v",
+        ],
+    )
 
 
 @pytest.mark.parametrize(
@@ -125,11 +170,16 @@ def test_overloads_differ_in_the_types_of_the_catalog(pair):
     [
         "CREATE FUNCTION twin(x positive) RETURNS int LANGUAGE sql AS 'SELECT 2'",
         "CREATE OR REPLACE FUNCTION twin(x positive) RETURNS int LANGUAGE sql AS 'SELECT 2'",
+        "CREATE FUNCTION label(x name) RETURNS int LANGUAGE sql AS 'SELECT 2'",
+        "CREATE FUNCTION label(x regclass) RETURNS int LANGUAGE sql AS 'SELECT 2'",
+        "CREATE FUNCTION f(t regclass DEFAULT 'item'::regclass) RETURNS int LANGUAGE sql AS 'SELECT 1'",
         "CREATE PROCEDURE p(INOUT t regclass) LANGUAGE plpgsql AS 'BEGIN END'",
         "CREATE PROCEDURE p(x positive) LANGUAGE lua AS 'return'",
         "CREATE FUNCTION f(t regclass[]) RETURNS int LANGUAGE sql AS 'SELECT 1'",
     ],
 )
 def test_a_type_that_would_be_lost_is_refused(pair, text):
-    execute_in_both(pair, DOMAINS + ";\nCREATE FUNCTION twin(x int) RETURNS int LANGUAGE sql AS 'SELECT 1'")
+    execute_in_both(pair, DOMAINS)
+    for signature in ("twin(x int)", "label(x text)"):
+        pair[0].execute(f"CREATE FUNCTION {signature} RETURNS int LANGUAGE sql AS 'SELECT 1'")
     assert outcome(pair[0], text) == "0A000"

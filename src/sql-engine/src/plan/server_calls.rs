@@ -66,9 +66,19 @@ pub fn is_restricted(call: &ScalarFunction) -> bool {
     has_effect(call) && !is_notify(call) && !sited::is_sequence_call(call)
 }
 
+/// Whether a call is declared to have effects, so that PostgreSQL makes it exactly once for each row that reaches it.
+pub fn is_counted(call: &ScalarFunction) -> bool {
+    may_write(call) || has_effect(call) && !reads_setting(call)
+}
+
 /// Whether it can be noticed how often a call is made.
 pub fn is_observable(call: &ScalarFunction) -> bool {
-    may_write(call) || has_effect(call) && !reads_setting(call)
+    callee_of(&call.func).map_or_else(|| is_counted(call), |callee| callee.has_effects)
+}
+
+/// Whether a call is that of a user's function that may set a run-time parameter.
+pub fn may_set_parameter(call: &ScalarFunction) -> bool {
+    is_interpreted(call) && is_observable(call)
 }
 
 pub fn reads_setting(call: &ScalarFunction) -> bool {
@@ -270,7 +280,7 @@ impl LimitAbove {
 
     /// Checks a plan whose correlated subqueries run for `count` rows.
     pub fn check_subqueries(self, plan: &LogicalPlan, count: usize) -> DfResult<()> {
-        match find_call_in_plan(plan, may_write)? {
+        match find_call_in_plan(plan, |call| may_write(call) && is_observable(call))? {
             Some(name) if self.stops_early && count > 1 => Err(below_limit_error(&name)),
             _ => Ok(()),
         }
@@ -279,7 +289,7 @@ impl LimitAbove {
     /// Checks a node of a correlated subquery. Its rows cannot be counted: the LIMIT is gone when it has become a join.
     pub fn check_correlated(self, node: &LogicalPlan) -> DfResult<()> {
         let has_one_row = node.inputs().into_iter().all(|input| matches!(input, LogicalPlan::EmptyRelation(_)));
-        match called(node, may_write)? {
+        match called(node, |call| may_write(call) && is_observable(call))? {
             Some(name) if self.stops_early && !has_one_row => Err(below_limit_error(&name)),
             _ => Ok(()),
         }

@@ -18,7 +18,7 @@ use crate::plan::server_calls::subqueries::{
     NumberedRows, is_tested_for_rows, is_unconditional_filter, replace_subqueries, subqueries_with_calls,
 };
 use crate::plan::server_calls::{
-    LimitAbove, check_not_recursive, first_rows, is_interpreted, is_observable, is_server_call, node_has_calls,
+    LimitAbove, check_not_recursive, first_rows, is_counted, is_interpreted, is_server_call, node_has_calls,
     plan_calls, visible_columns, with_columns, with_inputs,
 };
 use crate::plan::unnest::lateral_subquery_of;
@@ -137,7 +137,7 @@ impl CallMaker<'_> {
                 limit.check_correlated(&node).map_err(from_datafusion_error)?;
                 return self.make_in_subqueries(node).await;
             }
-            let is_volatile = plan_calls(&node, is_observable);
+            let is_volatile = plan_calls(&node, is_counted);
             let has_calls = plan_calls(&node, is_server_call);
             let replacement = match node {
                 LogicalPlan::Join(join) if has_calls && lateral_subquery_of(&join).is_some() => {
@@ -162,12 +162,12 @@ impl CallMaker<'_> {
                 continue;
             };
             let is_skipped = needed == 0 && at > 0;
-            let made = match is_skipped && plan_calls(input, is_observable) {
+            let made = match is_skipped && plan_calls(input, is_counted) {
                 true => self.stored(input, &[])?,
                 false => self.make_below(input.clone(), limit).await?,
             };
             // The next branch of a UNION ALL runs only if this one has too few rows.
-            inputs.push(if needed > 0 && written[at + 1..].iter().any(|later| plan_calls(later, is_observable)) {
+            inputs.push(if needed > 0 && written[at + 1..].iter().any(|later| plan_calls(later, is_counted)) {
                 let first = first_rows(made, needed).map_err(from_datafusion_error)?;
                 let CollectedRows { batches, reservation } = self.collect(&first).await?;
                 self.running.reservations.push(reservation);
@@ -293,7 +293,9 @@ impl CallMaker<'_> {
         }
         let mut arrays = Vec::with_capacity(batches.len());
         for batch in batches {
-            arrays.push(self.running.call_for_rows(effect, call.arguments(batch), call.reached(batch)).await?);
+            arrays.push(
+                self.running.call_for_rows(effect, call.arguments(batch), call.reached(batch), self.caller).await?,
+            );
         }
         if let Some(caller) = paused {
             caller.resume_query().await?;

@@ -9,7 +9,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::scalar::ScalarValue;
 use model::{Code, Error, Result};
 use postgres::notifications::ChannelAction;
-use sql_cluster::{AdvisoryLock, ServerCall};
+use sql_cluster::{AdvisoryLock, FunctionCaller, ServerCall};
 use sql_functions::errors::from_datafusion_error;
 use sql_functions::functions::server::result_field;
 use sql_syntax::server_functions::{BLOCKING_PIDS, Effect, unexplainable_error};
@@ -49,6 +49,7 @@ impl RunningQuery {
         effect: Effect,
         columns: &[ArrayRef],
         reached: &BooleanArray,
+        caller: Option<&dyn FunctionCaller>,
     ) -> Result<ArrayRef> {
         let mut results = Vec::with_capacity(reached.len());
         if matches!(effect, Effect::SetConfig | Effect::ReadSetting) {
@@ -72,7 +73,7 @@ impl RunningQuery {
         }
         for row in 0..reached.len() {
             results.push(match arguments_of_row(columns, reached, row)? {
-                Some(arguments) => Some(self.call(effect, &arguments).await?),
+                Some(arguments) => Some(self.call(effect, &arguments, caller).await?),
                 None => None,
             });
         }
@@ -134,7 +135,12 @@ impl RunningQuery {
         Ok(Arc::new(results.collect::<Result<StringViewArray>>()?))
     }
 
-    async fn call(&self, effect: Effect, arguments: &[ScalarValue]) -> Result<bool> {
+    async fn call(
+        &self,
+        effect: Effect,
+        arguments: &[ScalarValue],
+        caller: Option<&dyn FunctionCaller>,
+    ) -> Result<bool> {
         use ScalarValue::{Float64, Int32, Int64};
         let wrong = || Error::internal(format!("{effect:?} has arguments of the wrong types"));
         let lock = |is_shared| match *arguments {
@@ -161,7 +167,9 @@ impl RunningQuery {
             }
             _ => return Err(wrong()),
         };
-        self.site.cluster.call_server(call, self.site.deadline).await
+        let has_succeeded = self.site.cluster.call_server(call.clone(), self.site.deadline).await?;
+        caller.filter(|_| has_succeeded).inspect(|caller| caller.after_server_call(&call));
+        Ok(has_succeeded)
     }
 }
 

@@ -33,6 +33,7 @@ impl Engine {
             let (mut bytes, can_defer) = (0_usize, running.site.schema.supports_format_24());
             for subquery in subqueries {
                 let inner = self.inline_scalar_subqueries(running, subquery.subquery.as_ref().clone()).await?;
+                let inner = self.defer_errors_of_guarded_subqueries(running, inner).await?;
                 let value = match self.run_scalar_subquery(running, &inner).await {
                     Err(error) if can_defer && scalar_subqueries::can_be_deferred(&error) => {
                         values.push((subquery, Err(error)));

@@ -3,17 +3,19 @@
 //! They are looked up when the view is read, and the view does not depend on their objects. So a new view stores them
 //! with their schemas, and a rename writes the new names.
 
+use crate::expand::calls::functions_named;
 use model::namespace::{PUBLIC_SCHEMA, stored_name};
 use model::{Result, Value, temporary};
 use pgcatalog::names::{identifier, parse_qualified};
 use postgres::types::Type;
 use sql_cluster::Schema;
 use sql_syntax::functions::is_callable_by_users;
-use sql_syntax::literal;
 use sql_syntax::nextval::sequence_function_of;
+use sql_syntax::stored_value::{built_in_type, cast_to};
 use sql_syntax::types::catalog_type;
 use sql_syntax::walk::{self, RewritingVisitor, Tree};
-use sqlparser::ast::{self, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
+use sql_syntax::{fold_case, literal};
+use sqlparser::ast::{self, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, TableFactor};
 
 /// The kinds of objects whose names can be equal.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,7 +44,60 @@ pub(super) fn qualify(tree: &mut impl Tree, schema: &dyn Schema) -> Result<()> {
         let stored = find(kind, name).filter(|stored| namespace.is_none() && !temporary::is_temporary(stored))?;
         Some(parts_of(&stored, schema))
     };
+    walk::change(tree, &mut ArgumentCasts(schema))?;
     rewrite(tree, &qualified).map(drop)
+}
+
+/// Writes out the cast of a string that a user's function takes as the name of an object.
+struct ArgumentCasts<'a>(&'a dyn Schema);
+
+impl ArgumentCasts<'_> {
+    fn add_casts(&self, name: &ObjectName, arguments: &mut [FunctionArg]) {
+        let Some(call) = functions_named(name, self.0) else { return };
+        for (at, argument) in arguments.iter_mut().enumerate() {
+            let (named, value) = match argument {
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => (None, value),
+                FunctionArg::Named { name, arg: FunctionArgExpr::Expr(value), .. } => {
+                    (Some(fold_case(name).text), value)
+                }
+                _ => continue,
+            };
+            let mut types = call.functions.iter().filter_map(|function| {
+                let input = match &named {
+                    Some(name) => function.inputs().find(|input| input.name == *name),
+                    None => function.inputs().nth(at),
+                };
+                input.map(|input| Type::of_catalog(input.declared.as_ref()))
+            });
+            if let Some(Some(ty)) = types.next()
+                && ty.is_oid_alias()
+                && types.all(|other| other == Some(ty))
+                && matches!(value, Expr::Value(it) if matches!(it.value, ast::Value::SingleQuotedString(_)))
+            {
+                *value = cast_to(value.clone(), built_in_type(ty));
+            }
+        }
+    }
+}
+
+impl RewritingVisitor for ArgumentCasts<'_> {
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Expr::Function(ast::Function { name, args: FunctionArguments::List(list), .. }) = expr
+            && name.0.len() > 1
+        {
+            self.add_casts(name, &mut list.args);
+        }
+        Ok(())
+    }
+
+    fn enter_table(&mut self, table: &mut TableFactor) -> Result<()> {
+        match table {
+            TableFactor::Table { name, args: Some(call), .. } => self.add_casts(name, &mut call.args),
+            TableFactor::Function { name, args, .. } => self.add_casts(name, args),
+            _ => {}
+        }
+        Ok(())
+    }
 }
 
 pub(super) fn parts_of(stored: &str, schema: &dyn Schema) -> (String, String) {

@@ -12,10 +12,11 @@ use crate::names::{NameResolver, usage_of_schema};
 use crate::parse::body::bound_names::with_bound_names;
 use crate::statement::RoutineName;
 use crate::statement::routines::{DeferredDefinition, RoutineAttributes, SettingChange};
-use model::routine::{BodyForm, Language, Parameter, Routine, RoutineKind, SignatureType, signature_type};
+use model::routine::{BodyForm, Language, Parameter, Routine, RoutineKind, signature_type};
 use model::table::NAME_BYTES_MAX;
 use model::user_type::HasTypes;
-use model::{Code, Error, PrivilegeTarget, Result, SchemaChange, sqlstate};
+use model::{Code, ColumnType, Error, PrivilegeTarget, Result, SchemaChange, sqlstate};
+use postgres::types::Type;
 use postgres::variables::Variables;
 use sql_cluster::Schema;
 use sql_cluster::rules::Rules;
@@ -96,9 +97,9 @@ fn set_name(routine: &mut Routine, sql_name: &str, schema: &dyn Schema) -> Resul
             let message = format!("overloads of \"{sql_name}\" are not supported, because one takes a row");
             return Err(Error::new(Code::Unsupported, message).with_hint("choose another name, or drop the other one"));
         }
-        // Nor does a value remember its domain.
-        if known.input_types() != routine.input_types() && base_input_types(&known) == base_input_types(routine) {
-            let message = format!("overloads of \"{sql_name}\" that differ only in a domain are not supported");
+        // Nor does a value remember its domain, or the field of a record a type of the catalog.
+        if known.input_types() != routine.input_types() && inputs_in_records(&known) == inputs_in_records(routine) {
+            let message = format!("the overload {} is not supported beside {}", routine.signature(), known.signature());
             return Err(Error::new(Code::Unsupported, message).with_hint("choose another name, or drop the other one"));
         }
     }
@@ -116,9 +117,10 @@ fn set_name(routine: &mut Routine, sql_name: &str, schema: &dyn Schema) -> Resul
     Ok(())
 }
 
-fn base_input_types(routine: &Routine) -> Vec<String> {
-    let name = |input: &Parameter| match &input.declared {
-        Some(SignatureType::Catalog(name)) => name.clone(),
+/// The types that the arguments of a routine have as the fields of a record.
+fn inputs_in_records(routine: &Routine) -> Vec<String> {
+    let name = |input: &Parameter| match Type::of_catalog(input.declared.as_ref()) {
+        Some(ty) if ty.is_oid_alias() => signature_type(ColumnType::Text),
         _ => signature_type(input.ty),
     };
     routine.inputs().map(name).collect()

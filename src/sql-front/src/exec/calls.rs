@@ -30,6 +30,10 @@ impl FunctionCaller for Execution<'_> {
         self.cluster.client_session().inspect(|client| client.note_routine_write());
     }
 
+    fn after_server_call(&self, call: &ServerCall) {
+        self.context.call.effects.record_server_call(call);
+    }
+
     async fn resume_query(&self) -> Result<()> {
         Ok(())
     }

@@ -3,6 +3,7 @@
 use super::recheck::{literal_table, replace_table};
 use super::{Execution, Executor, TypedRows};
 use crate::expand::inlining::reaches_routine;
+use crate::expand::table_use::TableUse;
 use crate::locking::{
     Claim, Locking, LockingQuery, LockingSubquery, LockingText, ReplaceQuery, Step, StripLocks, fixed_keys,
     may_have_locks, row_count,
@@ -17,7 +18,7 @@ use crate::triggered::fires_triggers;
 use model::{Code, Error, LockMode, LockWait, PrivilegeTarget, RequiredRights, Result, Rights, Value, text};
 use sql_cluster::{LockRequest, Schema};
 use sql_syntax::literal;
-use sql_syntax::server_functions::{has_side_effects, takes_session_lock};
+use sql_syntax::server_functions::has_side_effects;
 use sqlparser::ast::{Expr, Query};
 
 /// What a locking query does about rows that have changed since it read them.
@@ -62,7 +63,7 @@ impl Executor {
         }
         let query = LockingQuery::new(&query, NameResolver { schema, text }, &*self.engine).ok()?;
         // The driver on a fiber reads spare candidates, and these calls would have effects for them.
-        if has_side_effects(&query.query).unwrap_or(true) {
+        if has_effects(&query.query, schema).unwrap_or(true) {
             return None;
         }
         // If the light executor declines the statement of a claim, its subquery runs again. That must not be noticed.
@@ -85,11 +86,14 @@ fn may_call_interpreter(statement: &Statement, schema: &dyn Schema) -> bool {
     calls(statement, schema, &may_write)
 }
 
-fn calls_volatile_routine(query: &Query, schema: &dyn Schema) -> bool {
-    let is_volatile = |name: &str| {
-        schema.routine(name).is_none_or(|it| schema.routines_named(it.sql_name()).iter().any(|it| it.is_volatile()))
+/// Whether it can be noticed for how many rows a query makes its calls.
+fn has_effects(query: &Query, schema: &dyn Schema) -> Result<bool> {
+    let may_act = |name: &str| {
+        let overloads = schema.routine(name).map(|it| schema.routines_named(it.sql_name())).unwrap_or_default();
+        overloads.iter().any(|it| it.is_volatile() && TableUse::of_routine(&it.name, schema).has_effects)
     };
-    schema.has_routines() && calls(&Statement::Query(Box::new(query.clone())), schema, &is_volatile)
+    Ok(has_side_effects(query)?
+        || schema.has_routines() && calls(&Statement::Query(Box::new(query.clone())), schema, &may_act))
 }
 
 fn calls(statement: &Statement, schema: &dyn Schema, is_wanted: &dyn Fn(&str) -> bool) -> bool {
@@ -137,14 +141,9 @@ impl Execution<'_> {
         }
         let (mut types, calls) = (Vec::new(), self.context.call.effects.mark());
         let skips = query.targets.iter().any(|target| target.wait == LockWait::SkipLocked);
-        // With SKIP LOCKED, a routine that writes is refused below.
-        let schema = self.cluster.schema();
-        if limit.is_some()
-            && (has_side_effects(&query.query)? || !skips && calls_volatile_routine(&query.query, &*schema))
-        {
+        if limit.is_some() && has_effects(&query.query, &*self.cluster.schema())? {
             step = locking.use_exact_window();
         }
-        let mut has_run = false;
         loop {
             if skips && calls.has_writes() {
                 // The query has also called them for rows that it will not return.
@@ -153,11 +152,6 @@ impl Execution<'_> {
             }
             step = match step {
                 Step::Query(limit) => {
-                    if std::mem::replace(&mut has_run, true) && limit.is_some() && takes_session_lock(&query.query)? {
-                        let message = "the query met a locked or changed row, and cannot take its advisory locks again";
-                        let hint = "use the advisory locks of transactions, or lock the rows in a subquery";
-                        return Err(Error::new(Code::Conflict, message).with_hint(hint));
-                    }
                     calls.undo_writes(&**self.cluster, self.deadline).await?;
                     let limit = limit.map(|limit| literal::expression(&Value::Integer(limit as i64)));
                     let (set, found) = self.rows_of(&query.with_limit(limit)).await?;

@@ -228,6 +228,7 @@ impl Executor {
                     attempt += 1;
                     context.retry_cause.record(&error);
                     cluster.undo_call(deadline).await?;
+                    context.call.effects.release_locks(0, &**cluster, deadline).await?;
                     if cluster.wait_for_change(attempt, deadline).await.is_err() {
                         return Err(error);
                     }
@@ -244,6 +245,7 @@ impl Executor {
                 {
                     has_caught_up = true;
                     cluster.undo_call(deadline).await?;
+                    context.call.effects.release_locks(0, &**cluster, deadline).await?;
                     if cluster.catch_up(deadline).await.is_err() {
                         return Err(error);
                     }

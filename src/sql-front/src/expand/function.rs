@@ -400,6 +400,7 @@ impl<'a> Expansion<'a> {
             is_row: matches!(function.returns, Returns::Rows(_) | Returns::Record { .. } | Returns::RowOf { .. }),
             is_set: function.returns.is_set(),
             is_volatile: function.is_volatile(),
+            has_effects: function.is_volatile() && TableUse::of_routine(&function.name, self.schema).has_effects,
         }
     }
 

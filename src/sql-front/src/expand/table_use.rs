@@ -9,6 +9,7 @@ use model::{PrivilegeTarget, Routine};
 use sql_cluster::Schema;
 use sql_syntax::dialect::PicodataDialect;
 use sql_syntax::fold_case;
+use sql_syntax::server_functions::effect_of;
 use sqlparser::tokenizer::{Span, Token, Tokenizer};
 use std::collections::BTreeSet;
 
@@ -16,12 +17,17 @@ use std::collections::BTreeSet;
 const BEFORE_READ: [&str; 5] = ["from", "join", "table", "update", "using"];
 /// The words before the name of a table that is written. So is DELETE FROM.
 const BEFORE_WRITE: [&str; 3] = ["into", "truncate", "update"];
+/// The words of the statements that change something, or that a client can notice. SHARE is that of a locking clause.
+const WITH_EFFECTS: &str = "alter analyze assert call close comment create delete drop execute fetch grant insert listen \
+    lock merge move notify open raise reindex reset revoke set share truncate unlisten update vacuum";
 
 /// Tables and views by their names in the catalog.
 #[derive(Default)]
 pub(crate) struct TableUse {
     pub reads: BTreeSet<String>,
     pub writes: BTreeSet<String>,
+    /// Whether it may do more than read and compute. Most functions are VOLATILE only because that is the default.
+    pub has_effects: bool,
 }
 
 impl TableUse {
@@ -33,6 +39,7 @@ impl TableUse {
             match target {
                 PrivilegeTarget::Table(name) if found.reads.insert(name.clone()) => {
                     let Some(view) = schema.view(&name) else { continue };
+                    found.has_effects |= pieces_of(&view.text).iter().any(Piece::has_effect);
                     left.extend(view.uses.iter().cloned().map(PrivilegeTarget::Table));
                     left.extend(view.calls.iter().cloned().map(PrivilegeTarget::Routine));
                 }
@@ -54,6 +61,9 @@ impl TableUse {
     /// Records the tables that a body writes, and adds what it reads and calls to `left`.
     fn add_body(&mut self, routine: &Routine, schema: &dyn Schema, left: &mut Vec<PrivilegeTarget>) {
         let (pieces, path) = (pieces_of(&routine.body), schema.search_path_in(routine));
+        let defaults = routine.parameters.iter().filter_map(|parameter| parameter.default_expression.as_deref());
+        self.has_effects |=
+            pieces.iter().any(Piece::has_effect) || defaults.flat_map(pieces_of).any(|it| it.has_effect());
         for (at, piece) in pieces.iter().enumerate() {
             let Piece::Name(parts) = piece else { continue };
             let before = |distance: usize| at.checked_sub(distance).and_then(|at| pieces.get(at));
@@ -98,6 +108,12 @@ enum Piece {
 }
 
 impl Piece {
+    fn has_effect(&self) -> bool {
+        let Self::Name(parts) = self else { return false };
+        parts.last().is_some_and(|name| effect_of(name).is_some() || name.starts_with("pg_sleep"))
+            || matches!(&parts[..], [word] if WITH_EFFECTS.split_whitespace().any(|it| it == word))
+    }
+
     fn is_one_of(&self, words: &[&str]) -> bool {
         matches!(self, Self::Name(parts) if matches!(&parts[..], [word] if words.contains(&word.as_str())))
     }

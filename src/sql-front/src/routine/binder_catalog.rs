@@ -51,8 +51,9 @@ impl<'a> RoutineCatalog<'a> {
         if !is_plain || !matches!(routine.returns, Returns::Value(_) | Returns::Nothing) {
             return Err(unsupported("a function of rows in a typed tree"));
         }
-        if super::has_object_ids(routine) {
-            return Err(unsupported("a function of the catalog's objects in a typed tree"));
+        // A query looks up the names of objects, and checks the domains of a call that is not made.
+        if super::has_object_ids(routine) || routine.is_strict && routine.declared_types().next().is_some() {
+            return Err(unsupported("this signature in a typed tree"));
         }
         self.routines.describe(routine, self.types.0, &self.types, self.style)
     }

@@ -186,6 +186,7 @@ impl DescribedRoutines {
             is_row: matches!(ty, Type::Record(_)),
             is_set: routine.returns.is_set(),
             is_volatile: is_volatile(&routine, schema),
+            has_effects: is_volatile(&routine, schema) && TableUse::of_routine(&routine.name, schema).has_effects,
             site: None,
         })
     }

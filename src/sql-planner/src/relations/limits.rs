@@ -34,19 +34,18 @@ impl Planner<'_> {
     /// skips make the calls of the outputs too.
     pub(super) fn rows_and_outputs(&mut self, query: &Query) -> DfResult<(Rows, Vec<Expr>)> {
         let mut outputs: Vec<Expr> = query.outputs.iter().map(|output| output.value.clone()).collect();
-        let has_calls = |output: &Expr| output.nodes().any(is_server_call);
-        let Relation::Step(input, step @ Step::Limit { offset: Some(_), .. }) = &query.relation else {
-            return Ok((self.relation(&query.relation)?, outputs));
+        let has_calls = || outputs.iter().flat_map(Expr::nodes).any(is_server_call);
+        let (input, limit) = match &query.relation {
+            Relation::Step(input, limit @ Step::Limit { offset: Some(_), .. }) if has_calls() => (input, limit),
+            relation => return Ok((self.relation(relation)?, outputs)),
         };
-        let (Rows { mut plan, order }, mut calls) = (self.relation(input)?, Vec::new());
-        for output in outputs.iter_mut().filter(|output| has_calls(output)) {
+        let (Rows { plan, order }, mut computed) = (self.relation(input)?, Vec::new());
+        for output in &mut outputs {
             let (column, ty) = (self.new_id(), output.ty.clone());
-            calls.push(Computed { column, value: std::mem::replace(output, Expr::column(column, ty)) });
+            computed.push(Computed { column, value: std::mem::replace(output, Expr::column(column, ty)) });
         }
-        if !calls.is_empty() {
-            plan = self.sorted(plan, &order).and_then(|plan| self.compute(plan, &calls))?;
-        }
-        Ok((self.step(Rows { plan, order }, step)?, outputs))
+        let plan = self.sorted(plan, &order).and_then(|plan| self.compute(plan, &computed))?;
+        Ok((self.step(Rows { plan, order }, limit)?, outputs))
     }
 
     pub(super) fn limit(

@@ -165,6 +165,14 @@ impl ClusterAdapter {
         &self,
         work: impl FnOnce(&StatementScope) -> Result<T> + Send + 'static,
     ) -> Result<T> {
+        crate::bridge::await_in_place(self.in_statement_concurrently(work)).await
+    }
+
+    /// Like `in_statement`, for a task that has other work to do meanwhile.
+    async fn in_statement_concurrently<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&StatementScope) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let (waits, last_timeout) = (!self.avoids_lock_waits.load(Ordering::Relaxed), self.last_timeout());
         let work = self.work_in_statement(move |statement: &StatementScope| {
             work(&statement.with_lock_waits(waits)).inspect_err(|error| last_timeout.record(error))

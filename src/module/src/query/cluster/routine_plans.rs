@@ -63,7 +63,7 @@ impl PlanRunner for RoutinePlans {
             }
             Ok(Some(result).filter(|it| it.returned_or_changed_rows() <= bounds.rows_max.load(Relaxed) as u64))
         });
-        crate::bridge::await_in_place(work).await
+        work.await
     }
 
     fn count_planning(&self) {

@@ -55,7 +55,8 @@ impl DataWriter for ClusterAdapter {
     async fn stage(&self, table: &Arc<Table>, insertions: Vec<EncodedChange>, deadline: Instant) -> Result<u64> {
         self.admission.check(table.id, Rights::INSERT)?;
         let table = Arc::clone(table);
-        self.in_statement(move |statement| {
+        // COPY reads its next batch meanwhile.
+        self.in_statement_concurrently(move |statement| {
             let deadline = shortly_before(deadline);
             statement
                 .open(deadline)

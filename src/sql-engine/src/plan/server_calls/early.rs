@@ -11,7 +11,7 @@
 
 use super::constants::is_lazy;
 use super::sited::{is_sited, sequence_function, site_of};
-use super::{is_volatile_routine, plan_calls, reads_setting};
+use super::{is_volatile_routine, may_set_parameter, plan_calls, reads_setting};
 use crate::plan::replace::rewrite_expressions;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -122,11 +122,10 @@ pub fn with_results(plan: LogicalPlan, results: &BTreeMap<u64, Option<i64>>) -> 
     })
 }
 
-/// Adds the sites of the calls in the select lists that come after a user's volatile function, which may set parameters.
+/// Adds the sites of the calls in the select lists that come after a user's function that may set parameters.
 /// Conditions are left out, so that they can choose an index, for which PostgreSQL also reads a parameter once.
 fn collect_after_routines(plan: &LogicalPlan, sites: &mut BTreeSet<u64>) -> DfResult<()> {
-    if matches!(plan, LogicalPlan::Subquery(_) | LogicalPlan::RecursiveQuery(_))
-        || !plan_calls(plan, is_volatile_routine)
+    if matches!(plan, LogicalPlan::Subquery(_) | LogicalPlan::RecursiveQuery(_)) || !plan_calls(plan, may_set_parameter)
     {
         return Ok(());
     }

@@ -60,7 +60,9 @@ fn split_distinct_on(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
 
 /// Applies conditions to a plan, and moves them and the plan's own below its calls.
 fn sink(plan: LogicalPlan, conditions: Vec<Expr>) -> DfResult<LogicalPlan> {
-    if !plan_calls(&plan, is_server_call) && !conditions.iter().any(has_calls) {
+    // A condition stays below a sort, whose order the calls above it may need.
+    if !plan_calls(&plan, is_server_call) && !conditions.iter().any(has_calls) && !matches!(plan, LogicalPlan::Sort(_))
+    {
         return filtered(plan, conditions);
     }
     match plan {
@@ -112,6 +114,9 @@ fn is_join_key(condition: &Expr) -> bool {
 
 /// Whether a condition on the rows of a node can be one on the rows of its inputs.
 fn passes(condition: &Expr, node: &LogicalPlan) -> bool {
+    if let LogicalPlan::Sort(sort) = node {
+        return is_plain(condition) && sort.fetch.is_none();
+    }
     // The columns that a subquery reads are not renamed.
     if !is_plain(condition) || !columns_read_by_subqueries(condition).is_ok_and(|read| read.is_empty()) {
         return false;
@@ -128,7 +133,7 @@ fn passes(condition: &Expr, node: &LogicalPlan) -> bool {
         LogicalPlan::Unnest(unnest) => columns
             .into_iter()
             .all(|column| unnest.input.schema().has_column(column) && !unnest.exec_columns.contains(column)),
-        LogicalPlan::Union(_) | LogicalPlan::Sort(_) | LogicalPlan::Distinct(Distinct::All(_)) => true,
+        LogicalPlan::Union(_) | LogicalPlan::Distinct(Distinct::All(_)) => true,
         _ => false,
     }
 }
@@ -321,6 +326,7 @@ pub(super) fn is_sorted_below(plan: &LogicalPlan, keys: Vec<SortExpr>) -> bool {
         }
         LogicalPlan::Sort(sort) => return sort.expr == keys,
         LogicalPlan::Filter(filter) => &filter.input,
+        LogicalPlan::Limit(limit) => &limit.input,
         LogicalPlan::Projection(list) => &list.input,
         LogicalPlan::SubqueryAlias(alias) => &alias.input,
         _ => return false,

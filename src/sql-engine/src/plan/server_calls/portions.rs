@@ -5,9 +5,10 @@
 //!   rows as are still needed.
 //! - In `SELECT set_config(...), current_setting(...)` each row must see the setting that it has made.
 
-use super::{is_observable, is_volatile_routine, plan_calls};
+use super::placement::is_sorted_below;
+use super::{CallTest, is_counted, is_observable, may_set_parameter, plan_calls};
 use crate::plan::semantics::materialize::is_self_contained;
-use crate::plan::unnest::subquery_of;
+use crate::plan::unnest::{has_subquery, subquery_of};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Expr, LogicalPlan};
@@ -33,10 +34,21 @@ impl<'p> Pipeline<'p> {
                 break;
             }
             nodes.push(node);
-            if takes_lower_nodes && calls_for_each_row(node)? || sets_and_reads_setting(&[node])? {
+            // Subqueries cost a plan for each portion, which only effects are worth.
+            let is_cheap = !nodes.iter().any(|node| node.expressions().iter().any(has_subquery));
+            let is_stopped = if is_cheap { is_counted } else { is_observable };
+            if takes_lower_nodes && calls_for_each_row(node, is_stopped)? || sets_and_reads_setting(&[node])? {
                 length = nodes.len();
             }
-            node = input;
+            node = match input {
+                LogicalPlan::Sort(sort) if is_sorted_below(&sort.input, sort.expr.clone()) => &sort.input,
+                _ => input,
+            };
+        }
+        // A subquery becomes a join, which would lose the order of a sort below it.
+        if length > 0 && takes_lower_nodes && matches!(node, LogicalPlan::Sort(_)) {
+            let last_join = nodes.iter().rposition(|node| node.expressions().iter().any(has_subquery));
+            length = length.max(last_join.map_or(0, |at| at + 1));
         }
         nodes.truncate(length);
         nodes.reverse();
@@ -55,11 +67,11 @@ fn input_of_step(node: &LogicalPlan) -> Option<&LogicalPlan> {
     }
 }
 
-/// Whether each further row of a node makes calls that can be noticed. An uncorrelated subquery runs only once.
-fn calls_for_each_row(node: &LogicalPlan) -> DfResult<bool> {
+/// Whether each further row of a node makes calls that pass a test. An uncorrelated subquery runs only once.
+fn calls_for_each_row(node: &LogicalPlan, is_wanted: CallTest) -> DfResult<bool> {
     let mut is_repeated = |part: &Expr| match (part, subquery_of(part)) {
-        (Expr::ScalarFunction(call), _) => Ok(is_observable(call)),
-        (_, Some(inner)) => Ok(plan_calls(&inner.subquery, is_observable) && !is_self_contained(&inner.subquery)?),
+        (Expr::ScalarFunction(call), _) => Ok(is_wanted(call)),
+        (_, Some(inner)) => Ok(plan_calls(&inner.subquery, is_wanted) && !is_self_contained(&inner.subquery)?),
         _ => Ok(false),
     };
     node.expressions().iter().try_fold(false, |is_found, expr| Ok(is_found || expr.exists(&mut is_repeated)?))
@@ -77,7 +89,7 @@ fn sets_and_reads_setting(nodes: &[&LogicalPlan]) -> DfResult<bool> {
                     match effect_of(call.name()) {
                         Some(Effect::SetConfig) => set.push(name()),
                         Some(Effect::ReadSetting) => read.push(name()),
-                        _ if is_volatile_routine(call) => set.push(None),
+                        _ if may_set_parameter(call) => set.push(None),
                         _ => {}
                     }
                 }

@@ -152,15 +152,29 @@ impl BodyParser<'_> {
         Ok(Action::If { branches, otherwise: Some(otherwise) })
     }
 
+    /// The type of the variable that comes next, alone before a word, if a field of a record would lose that type.
+    fn catalog_type_before(&self, word: &str) -> Option<VariableType> {
+        let [name] = &self.peek_qualified_name()[..] else { return None };
+        let is_alone = matches!(self.token_at(1), Token::Word(next) if next.value.eq_ignore_ascii_case(word));
+        self.variables[self.find_variable(name).filter(|_| is_alone)?].catalog_type().map(VariableType::OfCatalog)
+    }
+
     /// Parses CASE as a block that assigns the operand, if there is one, and then tests the branches in turn.
     fn case_statement(&mut self) -> Result<Action> {
         let (line, outer) = (self.position().map_or(1, |position| position.line), self.scope);
         self.require("case")?;
         self.scope = self.names.begin_block(outer, "");
         let (label, mut steps, mut branches) = (self.scope, Vec::new(), Branches::new());
+        let mut operand = vec![Token::make_word(CASE_OPERAND, Some('"'))];
         if !self.is("when") {
-            let value = self.wrapped_expression(vec![Token::make_keyword("ROW")], "when")?;
-            let to = Target::whole(self.declare(Variable::new(CASE_OPERAND, VariableType::Record)));
+            let (value, ty) = match self.catalog_type_before("when") {
+                Some(ty) => (self.expression(&["when"])?, ty),
+                None => {
+                    operand.extend([Token::Period, Token::make_word("f1", Some('"'))]);
+                    (self.wrapped_expression(vec![Token::make_keyword("ROW")], "when")?, VariableType::Record)
+                }
+            };
+            let to = Target::whole(self.declare(Variable::new(CASE_OPERAND, ty)));
             steps.push(Step { line, action: Action::Assign { to, subscripts: Vec::new(), value } });
         }
         while branches.is_empty() || self.is("when") {
@@ -168,8 +182,7 @@ impl BodyParser<'_> {
             let condition = if steps.is_empty() {
                 self.expression(&["then"])?
             } else {
-                let [record, field] = [CASE_OPERAND, "f1"].map(|name| Token::make_word(name, Some('"')));
-                self.wrapped_expression(vec![record, Token::Period, field, Token::make_keyword("IN")], "then")?
+                self.wrapped_expression([operand.clone(), vec![Token::make_keyword("IN")]].concat(), "then")?
             };
             self.require("then")?;
             branches.push((condition, self.statements(&["when", "else", "end"])?));

@@ -11,6 +11,7 @@ use crate::parse::name_scope::NameKind;
 use crate::plain_numeric::exact_default_type;
 use crate::program::AllowedSteps;
 use crate::program::literals::{Place, with_fixed_times};
+use crate::program::session_calls::reads_session;
 use crate::statement::routines::{
     ColumnReference, DeferredDefinition, RoutineAttributes, WrittenParameter, WrittenType,
 };
@@ -20,6 +21,8 @@ use model::routine::{
 };
 use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Result, sqlstate};
+use postgres::types::Type;
+use sql_syntax::literal;
 use sql_syntax::printing::to_sql;
 use sql_syntax::types::{LENGTH_MAX, catalog_type, column_type, spelling};
 use sql_syntax::walk::{self, ReadingVisitor};
@@ -206,13 +209,17 @@ impl Signature {
         } else if let Some(default) = default {
             let place = Place { target: Some(parameter.ty), ..Place::default() };
             let mut default = with_fixed_times(&default, place, source.rules)?;
-            let is_type_known = match &written.ty {
-                // The name of an object is looked up in each call.
-                WrittenType::Named(ty) => catalog_type(ty).is_none_or(|ty| !ty.is_oid_alias()),
-                other => !matches!(other, WrittenType::OfColumn(_)),
-            };
+            let names_object =
+                matches!(&written.ty, WrittenType::Named(ty) if catalog_type(ty).is_some_and(Type::is_oid_alias));
+            if names_object && is_string(&default) {
+                let error = source.unsupported("the name of an object as the DEFAULT of a parameter", None);
+                return Err(error.with_hint("cast it to TEXT first, so that each call looks it up"));
+            }
+            let may_be_constant = !names_object
+                && !matches!(written.ty, WrittenType::OfColumn(_))
+                && !(source.rules.uses_binder() && reads_session(&default));
             let ty = if source.rules.has_wide_numbers() { default_type(parameter.ty, &default) } else { parameter.ty };
-            match is_type_known.then(|| compile_default(&default, ty, AllowedSteps::Sql(source.rules))) {
+            match may_be_constant.then(|| compile_default(&default, ty, AllowedSteps::Sql(source.rules))) {
                 Some(Ok(DefaultDraft::Constant(value))) => parameter.default = Some(value),
                 Some(Err(error)) if is_invalid_value(&error) => return Err(error),
                 // The default of a column cannot call all functions, but that of a parameter can.
@@ -303,6 +310,15 @@ fn is_null(expr: &Expr) -> bool {
     match expr {
         Expr::Cast { expr, .. } => is_null(expr),
         other => matches!(other, Expr::Value(ValueWithSpan { value: Value::Null, .. })),
+    }
+}
+
+/// Whether an expression is a string, perhaps with a cast to a type of the catalog.
+fn is_string(expr: &Expr) -> bool {
+    match expr {
+        Expr::Cast { expr, data_type, .. } => catalog_type(data_type).is_some() && is_string(expr),
+        Expr::Nested(inner) => is_string(inner),
+        other => matches!(literal::constant_value(other), Some(Ok(model::Value::Text(_)))),
     }
 }
 

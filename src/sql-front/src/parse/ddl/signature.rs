@@ -69,6 +69,7 @@ impl RoutineName {
 
 pub(super) fn parse_parameter(source: &mut StatementParser) -> Result<ParameterClause> {
     let mut mode = take_mode(source);
+    skip_catalog_schema(source);
     let unnamed = match is_column_type_next(source) {
         true => Some(parse_type(source)?),
         false => source.parse_with(parse_unnamed_parameter)?.map(|ty| named_type(source, ty)).transpose()?,
@@ -118,7 +119,17 @@ fn named_type(source: &StatementParser, written: DataType) -> Result<WrittenType
     }))
 }
 
+/// Consumes the schema in `pg_catalog.text`.
+fn skip_catalog_schema(source: &mut StatementParser) {
+    let is_qualified = source.is_word("pg_catalog") && source.parser.peek_nth_token_ref(1).token == Token::Period;
+    if is_qualified && !is_column_type_next(source) {
+        source.parser.next_token();
+        source.parser.next_token();
+    }
+}
+
 pub(super) fn parse_type(source: &mut StatementParser) -> Result<WrittenType> {
+    skip_catalog_schema(source);
     if !is_column_type_next(source) {
         return source.parse_with(Parser::parse_data_type).and_then(|written| named_type(source, written));
     }

@@ -18,6 +18,8 @@ use crate::routine::values::{narrowed, output_text};
 use crate::statement::Statement;
 use model::{Code, Error, Result, Value, sqlstate};
 use sql_cluster::result::StatementResult;
+use sql_syntax::fold_case;
+use sqlparser::ast::Expr;
 
 fn type_of(argument: &Datum) -> VariableType {
     argument.as_scalar().map_or(VariableType::Record, |scalar| VariableType::Scalar(plain_type(scalar.ty)))
@@ -34,20 +36,26 @@ impl Interpreter<'_> {
         let text = output_text(&command, &self.style())?.ok_or_else(|| {
             Error::precise(Code::Procedure, sqlstate::NULL_VALUE_NOT_ALLOWED, "the text of EXECUTE is NULL")
         })?;
-        let (mut arguments, mut bytes) = (Vec::with_capacity(using.len()), 0);
+        let (mut arguments, mut types, mut bytes) = (Vec::with_capacity(using.len()), Vec::new(), 0);
         for argument in using {
+            if let Some(variable) = self.catalog_variable(argument) {
+                arguments.push(self.variables[variable].clone());
+                types.push(self.compiled.body.variables[variable].ty.clone());
+                continue;
+            }
             let argument = match self.evaluate(argument, Expected::Any).await? {
                 Datum::Scalar(scalar) if !self.has_exact_numbers() => Datum::Scalar(narrowed(scalar)?),
                 other => other,
             };
             bytes += datum_bytes(&argument);
             check_value_size(bytes)?;
+            types.push(type_of(&argument));
             arguments.push(argument);
         }
         let execution = self.execution();
         let needs_binding =
             !arguments.is_empty() || self.has_transition_tables() || execution.names_other_session_user(&text);
-        let parse = || parse_dynamic(&text, arguments.iter().map(type_of).collect(), &*execution.cluster.schema());
+        let parse = || parse_dynamic(&text, types, &*execution.cluster.schema());
         let Some(body) = needs_binding.then(parse).flatten() else {
             let mut inputs = Inputs::default();
             arguments.into_iter().try_for_each(|argument| self.scalar_of(argument).map(|it| _ = inputs.add(it)))?;
@@ -65,6 +73,14 @@ impl Interpreter<'_> {
         let result =
             self.execute_bound(&statement, inputs, &text, RowConsumer::ANY).await.map_err(Error::without_position)?;
         Ok((result, kept.map(|inputs| self.describe(&statement, &inputs)).transpose()?.unwrap_or_default()))
+    }
+
+    /// The variable that an expression names, if it has a type of the catalog. Its value alone would lose that type.
+    fn catalog_variable(&self, expression: &Expression) -> Option<usize> {
+        let (Expr::Identifier(name), body) = (&*expression.tree, &self.compiled.body) else { return None };
+        body.names
+            .find(expression.scope, &fold_case(name).text)
+            .filter(|at| body.variables[*at].catalog_type().is_some())
     }
 
     fn bind_dynamic(&self, body: &Body, mut variables: Vec<Datum>) -> Result<(Statement, Inputs)> {

@@ -9,9 +9,10 @@ use crate::exec::Execution;
 use crate::exec::routine::scope::{RoutineEntry, RoutineScope};
 use crate::routine::{Procedure, has_object_ids};
 use async_trait::async_trait;
-use model::routine::{Returns, Routine};
+use model::routine::{Returns, Routine, SignatureType};
+use model::user_type::UserType;
 use model::{Code, ColumnType, Error, Result, Value};
-use sql_cluster::CallSeries;
+use sql_cluster::{CallSeries, Schema};
 use std::sync::Arc;
 
 pub(in crate::exec) struct FunctionCalls<'a> {
@@ -31,11 +32,18 @@ struct EnteredFunction<'a> {
     has_operands: bool,
 }
 
-/// The result of a STRICT function for an argument that is NULL; None if it must be called.
-fn strict_result(routine: &Routine, arguments: &[Value], width: usize, has_operands: bool) -> Option<Vec<Vec<Value>>> {
-    let has_no_row = routine.returns.is_set() || has_operands;
-    (routine.is_strict && arguments.iter().any(Value::is_null))
-        .then(|| if has_no_row { Vec::new() } else { vec![vec![Value::Null; width]] })
+/// The result of a STRICT function for an argument that is NULL.
+///
+/// Errors: those of a domain that refuses NULL.
+fn strict_result(routine: &Routine, arguments: &[Value], width: usize, schema: &dyn Schema) -> Result<Vec<Vec<Value>>> {
+    for (_, input) in arguments.iter().zip(routine.inputs()).filter(|(value, _)| value.is_null()) {
+        if let Some(SignatureType::Domain(name)) = &input.declared
+            && let Some(UserType::Domain(domain)) = schema.user_type(name)
+        {
+            domain.check(&Value::Null)?;
+        }
+    }
+    Ok(if routine.returns.is_set() || schema.uses_binder() { Vec::new() } else { vec![vec![Value::Null; width]] })
 }
 
 fn check_is_callable(routine: &Routine, has_operands: bool) -> Result<()> {
@@ -79,7 +87,7 @@ impl CallSeries for FunctionCalls<'_> {
         arguments: Vec<Value>,
         columns: &[(String, ColumnType)],
     ) -> Result<Vec<Vec<Value>>> {
-        let caller = self.caller;
+        let (caller, has_null) = (self.caller, arguments.iter().any(Value::is_null));
         let mut function = match self.take_entered(name) {
             Some(function) => function,
             None => {
@@ -93,19 +101,18 @@ impl CallSeries for FunctionCalls<'_> {
                     return Ok(vec![vec![Box::pin(caller.fold(&routine, aggregate, arguments, columns)).await?]]);
                 }
                 check_is_callable(&routine, has_operands)?;
-                if let Some(result) = strict_result(&routine, &arguments, columns.len(), has_operands) {
-                    return Ok(result);
+                if routine.is_strict && has_null {
+                    return strict_result(&routine, &arguments, columns.len(), &*schema);
                 }
                 Box::pin(self.enter(&routine, has_operands)).await?
             }
         };
         let EnteredFunction { scope, procedure, cache, start, has_operands } = &mut function;
-        let rows = match strict_result(&procedure.routine, &arguments, columns.len(), *has_operands) {
-            Some(result) => result,
-            None => {
-                let mut interpreter = Interpreter::with_cache(scope, procedure, start.for_next_call(), cache);
-                Box::pin(interpreter.run_function(arguments, columns, *has_operands)).await?
-            }
+        let rows = if procedure.routine.is_strict && has_null {
+            strict_result(&procedure.routine, &arguments, columns.len(), &*caller.cluster.schema())?
+        } else {
+            let mut interpreter = Interpreter::with_cache(scope, procedure, start.for_next_call(), cache);
+            Box::pin(interpreter.run_function(arguments, columns, *has_operands)).await?
         };
         // The values of SET clauses end with each call.
         if procedure.routine.settings.is_empty() {

@@ -100,7 +100,7 @@ impl Locking {
         Step::Query(self.window.map(|window| window.min(i64::MAX as usize)))
     }
 
-    /// Leaves out the spare candidates, for a query whose calls have effects for each. Returns the first step anew.
+    /// Leaves out the spare candidates, for a query whose calls have effects for each. Returns the first step again.
     pub fn use_exact_window(&mut self) -> Step {
         self.is_window_exact = true;
         self.window = self.window.map(|_| self.needed);

@@ -304,7 +304,7 @@ def test_a_script_stops_at_its_first_error_and_names_the_line(shop, tmp_path):
     assert shop[0].sql("SELECT count(*) FROM price") == [[0]]
     shop[0].sql("DROP TABLE price")
     # The server reports positions within the statement; the console converts them to positions in the script.
-    err = run("sql", address(shop[0]), text="SELECT 1;\n\nSELECT 2; SELECT FROM FROM;\n")[2]
+    err = run("sql", address(shop[0]), text="SELECT 1;\n\nSELECT 2; SELECT FROM 42;\n")[2]
     assert "at line 3, column 23\n" in err, err
 
 

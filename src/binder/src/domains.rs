@@ -8,10 +8,18 @@
 //! ```
 
 use crate::Binder;
+use crate::expressions::without_parentheses;
 use crate::overloads::syntax_call;
 use model::{Result, Value};
-use scalar::{Expr, Field, Operation, Type};
+use scalar::{ColumnId, Expr, Field, Operation, Type};
+use sql_syntax::json_rows::populates_records;
+use sql_syntax::types::{dimensions_and_element, user_type_name};
+use sqlparser::ast::{self, DataType, FunctionArg, FunctionArgExpr};
 use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The domains of the fields of a table's row, by their positions.
+pub(crate) type FieldDomains = BTreeMap<usize, Arc<Domain>>;
 
 #[derive(Debug)]
 pub struct Domain {
@@ -75,5 +83,77 @@ impl Binder<'_> {
         let operation = if domain.is_element_of(&value.ty) { Operation::ForEach } else { Operation::With };
         let ty = value.ty.clone();
         Ok(Expr::new(operation, [value, body], ty))
+    }
+
+    /// Applies constraints to the fields of a row that is not NULL, or to those of each row of an array.
+    pub(crate) fn with_constrained_fields(&mut self, value: Expr, domains: &FieldDomains) -> Result<Expr> {
+        if domains.is_empty() || value.as_constant() == Some(&Value::Null) {
+            return Ok(value);
+        }
+        let row = value.ty.element().unwrap_or(&value.ty).clone();
+        let Type::Record(fields) = &row else { return Ok(value) };
+        let mut checked = Vec::with_capacity(fields.len());
+        for (at, field) in fields.iter().enumerate() {
+            let field = Expr::new(Operation::Field(at), [subject(&row)], field.ty.clone());
+            checked.push(self.constrained(field, domains.get(&at).map(Arc::as_ref))?);
+        }
+        let is_null = Expr::predicate(Operation::IsNull, [subject(&row)]);
+        let branches = [is_null, subject(&row), Expr::new(Operation::Record, checked, row.clone())];
+        let operation = if value.ty.element().is_some() { Operation::ForEach } else { Operation::With };
+        let ty = value.ty.clone();
+        Ok(Expr::new(operation, [value, Expr::new(Operation::Case, branches, row.clone())], ty))
+    }
+
+    /// Empty unless the type is the row of a table, or an array of such rows.
+    pub(crate) fn field_domains(&self, ty: &DataType) -> Result<FieldDomains> {
+        let table = user_type_name(dimensions_and_element(ty).1).and_then(|name| self.catalog.table(&[name]));
+        let Some(table) = table else { return Ok(FieldDomains::new()) };
+        self.domains_named(table.columns.iter().map(|column| self.catalog.column_domain(&table, &column.name)))
+    }
+
+    /// The domains in the rows that a call returns, if it is one of `json_populate_record` or its kin.
+    pub(crate) fn populated_domains(&self, call: &Expr, written: &[FunctionArg]) -> Result<FieldDomains> {
+        let (Operation::Call(entry), [base, ..], [FunctionArg::Unnamed(written), ..]) =
+            (&call.operation, &call.operands[..], written)
+        else {
+            return Ok(FieldDomains::new());
+        };
+        if !populates_records(&entry.signature.name) {
+            return Ok(FieldDomains::new());
+        }
+        if let FunctionArgExpr::Expr(written) = written
+            && let ast::Expr::Cast { data_type, .. } = without_parentheses(written)
+        {
+            return self.field_domains(data_type);
+        }
+        if !matches!(written, FunctionArgExpr::QualifiedWildcard(_) | FunctionArgExpr::Expr(ast::Expr::Identifier(_))) {
+            return Ok(FieldDomains::new());
+        }
+        // The whole row of a table, which is within a CASE on the nullable side of a join.
+        let fields = match (&base.operation, &base.operands[..]) {
+            (Operation::Record, fields) => fields,
+            (Operation::Case, [_, row, _]) if row.operation == Operation::Record => &row.operands[..],
+            _ => &[],
+        };
+        self.domains_named(fields.iter().map(|field| match field.operation {
+            Operation::Column(id) => self.domain_of_column(id),
+            _ => None,
+        }))
+    }
+
+    /// The name of the domain of a table's column.
+    pub(crate) fn domain_of_column(&self, id: ColumnId) -> Option<String> {
+        self.table_uses.iter().find_map(|used| {
+            let (table, position) = (&used.needs.table, used.columns.iter().position(|it| *it == id)?);
+            self.catalog.column_domain(table, &table.columns.get(position)?.name)
+        })
+    }
+
+    fn domains_named(&self, names: impl Iterator<Item = Option<String>>) -> Result<FieldDomains> {
+        let mut domains = FieldDomains::new();
+        for (at, name) in names.enumerate().filter_map(|(at, name)| Some((at, name?))) {
+            domains.extend(self.catalog.domain(&name)?.map(|domain| (at, domain)));
+        }
+        Ok(domains)
     }
 }

@@ -187,7 +187,8 @@ impl Display for WindowCall {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self { call, window } = self;
         write!(f, "{call}{}{}", clause("partition", &window.partition), clause("order", &window.order))?;
-        window.frame.iter().try_for_each(|frame| write!(f, " {} [{}, {}]", frame.units, frame.start, frame.end))
+        window.frame.iter().try_for_each(|frame| write!(f, " {} [{}, {}]", frame.units, frame.start, frame.end))?;
+        window.frame.iter().filter_map(|frame| frame.exclusion).try_for_each(|it| write!(f, " EXCLUDE {}", it.words()))
     }
 }
 

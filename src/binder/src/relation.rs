@@ -14,6 +14,7 @@ use crate::queries::Lockable;
 use crate::writes::Write;
 use model::{LockMode, LockWait};
 use scalar::{ColumnId, Entry, Expr, Type};
+use sql_syntax::frame_exclusion::Exclusion;
 use sqlparser::ast::WindowFrameUnits;
 use std::sync::Arc;
 
@@ -228,6 +229,7 @@ pub struct Frame {
     pub units: WindowFrameUnits,
     pub start: FrameBound,
     pub end: FrameBound,
+    pub exclusion: Option<Exclusion>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

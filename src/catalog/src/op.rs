@@ -71,6 +71,8 @@ pub const FORMAT_25: Format = Format(25);
 pub const FORMAT_26: Format = Format(26);
 /// Cluster format version 27. `docs/architecture/catalog.md` lists what it adds.
 pub const FORMAT_27: Format = Format(27);
+/// Cluster format version 28. `docs/architecture/catalog.md` lists what it adds.
+pub const FORMAT_28: Format = Format(28);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -332,6 +334,7 @@ impl Op {
             Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
                 FORMAT_WITH_TRANSACTIONS
             }
+            Op::SchemaPrepare { change, .. } if change.needs_format_28() => FORMAT_28,
             Op::SchemaPrepare { change, .. } if change.needs_format_27() => FORMAT_27,
             Op::SchemaPrepare { change, .. } if change.needs_format_26() => FORMAT_26,
             Op::SchemaPrepare { change, .. } if change.needs_format_25() => FORMAT_25,

@@ -13,7 +13,7 @@ pub struct Format(pub u8);
 impl Format {
     pub const FIRST: Format = Format(1);
     /// The newest format that this build reads and writes.
-    pub const NEWEST: Format = Format(27);
+    pub const NEWEST: Format = Format(28);
 
     /// Whether this is the initial format, which is omitted when serialising.
     pub fn is_first(&self) -> bool {

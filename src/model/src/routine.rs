@@ -61,6 +61,9 @@ pub struct Routine {
     /// The run-time parameters of SET clauses, with the values that they have during a call. Since format 13.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<(String, String)>,
+    /// Since format 28.
+    #[serde(default, skip_serializing_if = "PlannerAttributes::is_empty")]
+    pub planner: PlannerAttributes,
     /// Whether a function is run for each call instead of being inlined. Since format 13.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_interpreted: bool,
@@ -105,6 +108,40 @@ pub enum Volatility {
     Immutable,
     Stable,
     Volatile,
+}
+
+/// The attributes of a function that inform PostgreSQL's planner. They are kept for the catalog and for dumps, and change
+/// no plan here. Each is None unless it was written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct PlannerAttributes {
+    pub parallel: Option<ParallelSafety>,
+    /// Any owner can set it, so it proves nothing about the function.
+    pub is_leakproof: Option<bool>,
+    pub cost: Option<f32>,
+    pub rows: Option<f32>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ParallelSafety {
+    Unsafe,
+    Restricted,
+    Safe,
+}
+
+impl PlannerAttributes {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Takes from `earlier` the attributes that these lack.
+    pub fn or(self, earlier: Self) -> Self {
+        Self {
+            parallel: self.parallel.or(earlier.parallel),
+            is_leakproof: self.is_leakproof.or(earlier.is_leakproof),
+            cost: self.cost.or(earlier.cost),
+            rows: self.rows.or(earlier.rows),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

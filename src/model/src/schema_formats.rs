@@ -107,6 +107,12 @@ impl SchemaChange {
         self.parts().iter().any(has_one)
     }
 
+    /// Whether this change, or a part of this batch, has a routine with `PlannerAttributes`, which need format 28.
+    pub fn needs_format_28(&self) -> bool {
+        let has_one = |part: &Self| matches!(part, Self::CreateRoutine { routine, .. } if !routine.planner.is_empty());
+        self.parts().iter().any(has_one)
+    }
+
     /// The change for a cluster below format 14, whose catalog shows the value of a constant default.
     pub fn without_default_texts(mut self) -> Self {
         match &mut self {

@@ -3,7 +3,7 @@
 use crate::names::{identifier, quote_literal};
 use crate::objects::{self, Class, ClassKind, Constraint, ConstraintKind};
 use crate::snapshot::Catalog;
-use model::routine::{BodyForm, Parameter, ParameterMode, Returns, RoutineKind, Volatility};
+use model::routine::{BodyForm, ParallelSafety, Parameter, ParameterMode, Returns, RoutineKind, Volatility};
 use model::{
     Column, ColumnType, CompiledExpression, Deferral, ForeignKey, Generated, ReferentialAction, Routine, Table, Value,
 };
@@ -267,6 +267,14 @@ pub fn standard_body_text(routine: &Routine) -> Option<String> {
     (routine.body_form == Some(BodyForm::Standard)).then(text)
 }
 
+/// The COST and the ROWS of a function that names none.
+pub const DEFAULT_COST: f32 = 100.0;
+pub const DEFAULT_ROWS: f32 = 1_000.0;
+
+fn estimate_text(attribute: &str, value: Option<f32>, default: f32) -> String {
+    value.filter(|value| *value != default).map_or_else(String::new, |value| format!(" {attribute} {value}"))
+}
+
 /// The statement that creates the routine.
 pub fn create_routine_text(catalog: &Catalog, routine: &Routine) -> String {
     let (name, kind) = (catalog.qualified_name(routine.sql_name()), routine.kind.to_string());
@@ -281,11 +289,17 @@ pub fn create_routine_text(catalog: &Catalog, routine: &Routine) -> String {
     let attributes = [
         (routine.volatility == Some(Volatility::Immutable), " IMMUTABLE"),
         (routine.volatility == Some(Volatility::Stable), " STABLE"),
+        (routine.planner.parallel == Some(ParallelSafety::Safe), " PARALLEL SAFE"),
+        (routine.planner.parallel == Some(ParallelSafety::Restricted), " PARALLEL RESTRICTED"),
         (routine.is_strict, " STRICT"),
         (routine.as_owner, " SECURITY DEFINER"),
+        (routine.planner.is_leakproof == Some(true), " LEAKPROOF"),
     ];
     let settings: Vec<String> = routine.settings.iter().map(|(name, value)| setting_text(name, value)).collect();
     let attributes: String = attributes.into_iter().filter_map(|(is_set, words)| is_set.then_some(words)).collect();
+    let attributes = attributes
+        + &estimate_text("COST", routine.planner.cost, DEFAULT_COST)
+        + &estimate_text("ROWS", routine.planner.rows, DEFAULT_ROWS);
     let lines = [
         Some(format!(
             "CREATE OR REPLACE {} {name}({})",

@@ -229,6 +229,10 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn supports_format_26(&self) -> bool {
         false
     }
+    /// Whether all instances know the planner's attributes of functions, and EXCLUDE in the frames of a view.
+    fn supports_format_28(&self) -> bool {
+        false
+    }
     /// When the caller's queries shuffle rows between replicasets. Never, until all instances can.
     fn shuffle_choice(&self) -> ShuffleChoice {
         ShuffleChoice::Never

@@ -8,6 +8,7 @@ pub mod collation;
 mod convert_call;
 pub mod dialect;
 pub mod extension_calls;
+pub mod frame_exclusion;
 pub mod functions;
 pub mod index_matching;
 pub mod interpreted;

@@ -3,6 +3,7 @@
 //! sqlparser prints only the parentheses that are in a tree. Rewrites move and copy expressions without them: a result
 //! column replaces its alias, and BETWEEN SYMMETRIC swaps its bounds. So operands get parentheses here, by precedence.
 
+use crate::frame_exclusion::ExcludingBound;
 use crate::quoted_names::NameEscaper;
 use crate::search_and_cycle::traversals;
 use crate::walk::{self, RewritingVisitor};
@@ -18,11 +19,30 @@ pub fn to_sql(mut tree: impl walk::Tree + Display) -> Result<String> {
     walk::change(&mut tree, &mut clauses)?;
     walk::change(&mut tree, &mut Printer)?;
     walk::change(&mut tree, &mut NameEscaper)?;
+    let mut bounds = ExcludingBounds(Vec::new());
+    walk::change(&mut tree, &mut bounds)?;
     let move_out = |text: String, clauses: &String| {
         model::budget::checkpoint();
         text.replacen(&format!(" ORDER BY \0{clauses}\0)"), &format!(") {clauses}"), 1)
     };
-    Ok(clauses.0.iter().fold(tree.to_string(), move_out))
+    let end_frame = |text: String, bound: &String| {
+        model::budget::checkpoint();
+        text.replacen(&format!("{bound}\0 FOLLOWING"), bound, 1)
+    };
+    Ok(bounds.0.iter().rev().fold(clauses.0.iter().fold(tree.to_string(), move_out), end_frame))
+}
+
+/// The end of a frame with its EXCLUDE is first printed as an offset that ends in a NUL.
+struct ExcludingBounds(Vec<String>);
+
+impl RewritingVisitor for ExcludingBounds {
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let Some(text) = ExcludingBound::of(expr).map(|bound| bound.to_string()) {
+            *expr = Expr::Identifier(Ident::new(format!("{text}\0")));
+            self.0.push(text);
+        }
+        Ok(())
+    }
 }
 
 /// SEARCH and CYCLE follow the parenthesis of their query, where the tree has no place. So their text is first printed as

@@ -18,7 +18,7 @@ from harness.waiting import WAIT_S, ClusterNotReady, wait_until
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 PASSWORD = "secret"
 # The stored format that this build writes.
-FORMAT = 27
+FORMAT = 28
 # The version of the tarantool that comes first on PATH, such as (2, 6).
 TARANTOOL = tuple(
     int(number)

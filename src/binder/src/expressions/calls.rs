@@ -106,7 +106,8 @@ impl<'a> Binder<'a> {
             _ => self.plain_call(&name, argument_list(function)?)?,
         };
         check_plain_call(function, &name)?;
-        self.value_of_call(call)
+        let domains = self.populated_domains(&call, argument_list(function).unwrap_or_default())?;
+        self.value_of_call(call).and_then(|value| self.with_constrained_fields(value, &domains))
     }
 
     /// The name of the entries for a window function with IGNORE NULLS.

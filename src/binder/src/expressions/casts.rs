@@ -94,6 +94,7 @@ pub fn written_type(ty: &Type) -> Option<DataType> {
 
 impl<'a> Binder<'a> {
     pub(super) fn cast(&mut self, operand: &'a ast::Expr, target: &DataType) -> Result<Expr> {
+        let field_domains = self.field_domains(target)?;
         let (operand, (target, domain)) = (without_parentheses(operand), self.type_or_domain(target)?);
         if let Some(domain) = &domain {
             self.give_domain_to_parameters(operand, domain)?;
@@ -111,6 +112,7 @@ impl<'a> Binder<'a> {
         let bound = self.made_castable_in_catalog(bound, &target)?;
         let result =
             self.coerce(bound, &target, CastContext::Explicit).and_then(|it| self.constrained(it, domain.as_deref()));
+        let result = result.and_then(|it| self.with_constrained_fields(it, &field_domains));
         let result = result.map(|it| self.without_old_modifier(it, &target));
         if let ast::Expr::Value(literal) = operand { result.map_err(at(literal.span)) } else { result }
     }

@@ -56,10 +56,7 @@ impl<'a> Binder<'a> {
                 domain.map(|domain| domain.name.clone())
             }
             (ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_), Operation::Column(id)) => {
-                self.table_uses.iter().find_map(|used| {
-                    let (table, position) = (&used.needs.table, used.columns.iter().position(|it| it == id)?);
-                    self.catalog.column_domain(table, &table.columns.get(position)?.name)
-                })
+                self.domain_of_column(*id)
             }
             (ast::Expr::Function(call), _) if CHOICES.iter().any(|name| is_keyword(&call.name, name)) => {
                 let domain = |(written, bound): (&FunctionArg, &Expr)| match written {

@@ -7,6 +7,7 @@ use crate::relation::{Frame, FrameBound, SortKey, Window};
 use crate::scope::{Clause, folded};
 use model::{Result, sqlstate};
 use scalar::{Base, Expr, Type};
+use sql_syntax::frame_exclusion::{ExcludingBound, Exclusion};
 use sqlparser::ast::{self, NamedWindowDefinition, NamedWindowExpr, WindowFrameBound, WindowFrameUnits};
 
 /// The type of the offsets of RANGE.
@@ -23,8 +24,33 @@ fn distance_type(order: &[SortKey]) -> Result<Type> {
     })
 }
 
-fn is_valid(start: &WindowFrameBound, end: &WindowFrameBound) -> bool {
-    use WindowFrameBound::{CurrentRow, Following, Preceding};
+/// An end of a frame as it is written. The offset is None for UNBOUNDED.
+#[derive(Clone, Copy)]
+enum WrittenBound<'a> {
+    Preceding(Option<&'a ast::Expr>),
+    CurrentRow,
+    Following(Option<&'a ast::Expr>),
+}
+
+/// Also returns the EXCLUDE that follows the bound.
+fn written_bound(bound: &WindowFrameBound) -> (WrittenBound<'_>, Option<Exclusion>) {
+    match bound {
+        WindowFrameBound::Following(Some(marked)) if let Some(end) = ExcludingBound::of(marked) => {
+            let bound = match end.words.rsplit(' ').next() {
+                Some("PRECEDING") => WrittenBound::Preceding(end.offset),
+                Some("FOLLOWING") => WrittenBound::Following(end.offset),
+                _ => WrittenBound::CurrentRow,
+            };
+            (bound, Some(end.exclusion))
+        }
+        WindowFrameBound::Preceding(offset) => (WrittenBound::Preceding(offset.as_deref()), None),
+        WindowFrameBound::CurrentRow => (WrittenBound::CurrentRow, None),
+        WindowFrameBound::Following(offset) => (WrittenBound::Following(offset.as_deref()), None),
+    }
+}
+
+fn is_valid(start: WrittenBound<'_>, end: WrittenBound<'_>) -> bool {
+    use WrittenBound::{CurrentRow, Following, Preceding};
     !matches!(
         (start, end),
         (Following(None), _)
@@ -85,24 +111,21 @@ impl<'a> Binder<'a> {
     }
 
     fn frame(&mut self, frame: &'a ast::WindowFrame, order: &[SortKey]) -> Result<Frame> {
-        let (units, end) = (frame.units, frame.end_bound.as_ref().unwrap_or(&WindowFrameBound::CurrentRow));
-        if !is_valid(&frame.start_bound, end) {
+        let (units, (start, misplaced)) = (frame.units, written_bound(&frame.start_bound));
+        let (end, exclusion) = frame.end_bound.as_ref().map_or((WrittenBound::CurrentRow, None), written_bound);
+        if !is_valid(start, end) || misplaced.is_some() {
             return Err(invalid(WINDOWING_ERROR, "the frame of a window cannot end before it starts"));
         }
         if units == WindowFrameUnits::Groups && order.is_empty() {
             return Err(invalid(WINDOWING_ERROR, "a window with GROUPS needs ORDER BY"));
         }
-        let mut bound = |bound: &'a WindowFrameBound| match bound {
-            WindowFrameBound::CurrentRow => Ok(FrameBound::CurrentRow),
-            WindowFrameBound::Preceding(None) | WindowFrameBound::Following(None) => Ok(FrameBound::Unbounded),
-            WindowFrameBound::Preceding(Some(offset)) => {
-                self.frame_offset(offset, units, order).map(FrameBound::Preceding)
-            }
-            WindowFrameBound::Following(Some(offset)) => {
-                self.frame_offset(offset, units, order).map(FrameBound::Following)
-            }
+        let mut bound = |bound: WrittenBound<'a>| match bound {
+            WrittenBound::CurrentRow => Ok(FrameBound::CurrentRow),
+            WrittenBound::Preceding(None) | WrittenBound::Following(None) => Ok(FrameBound::Unbounded),
+            WrittenBound::Preceding(Some(offset)) => self.frame_offset(offset, units, order).map(FrameBound::Preceding),
+            WrittenBound::Following(Some(offset)) => self.frame_offset(offset, units, order).map(FrameBound::Following),
         };
-        Ok(Frame { units, start: bound(&frame.start_bound)?, end: bound(end)? })
+        Ok(Frame { units, start: bound(start)?, end: bound(end)?, exclusion })
     }
 
     fn frame_offset(&mut self, offset: &'a ast::Expr, units: WindowFrameUnits, order: &[SortKey]) -> Result<Expr> {

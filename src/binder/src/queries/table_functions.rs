@@ -2,6 +2,7 @@
 
 use super::from::check_no_types;
 use crate::Binder;
+use crate::domains::FieldDomains;
 use crate::errors::{at, invalid, malformed};
 use crate::relation::{Computed, Query, Relation, Source, Step};
 use crate::scope::{FromItem, NamedColumn, folded};
@@ -46,10 +47,11 @@ impl<'a> Binder<'a> {
         } else {
             check_no_types(alias)?;
         }
+        let domains = self.populated_domains(&call, arguments)?;
         // The rows of an inlined query have no order.
         match if has_ordinality { None } else { self.inlined_rows(&call)? } {
             Some(query) => self.inlined_function_rows(name, &call, query, alias),
-            None => self.function_rows(&name, vec![call], has_ordinality, alias),
+            None => self.function_rows(&name, vec![call], &domains, has_ordinality, alias),
         }
     }
 
@@ -81,7 +83,7 @@ impl<'a> Binder<'a> {
     ) -> Result<(Relation, FromItem)> {
         check_no_types(alias)?;
         let calls = self.exprs(arrays)?.into_iter().map(|array| self.call("unnest", [array])).collect::<Result<_>>()?;
-        self.function_rows("unnest", calls, has_ordinality, alias)
+        self.function_rows("unnest", calls, &FieldDomains::new(), has_ordinality, alias)
     }
 
     /// The type that `AS t (a integer, b text)` gives to a record.
@@ -101,21 +103,28 @@ impl<'a> Binder<'a> {
         &mut self,
         name: &str,
         calls: Vec<Expr>,
+        domains: &FieldDomains,
         has_ordinality: bool,
         alias: Option<&TableAlias>,
     ) -> Result<(Relation, FromItem)> {
         let returns_set = calls.iter().any(|call| self.result_shape(call).is_set);
         let default_name =
             alias.filter(|_| calls.len() == 1).map_or_else(|| name.to_owned(), |alias| folded(&alias.name));
-        let (mut results, mut fields, mut columns) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut results, mut checked, mut fields, mut columns) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for value in calls {
             let column = self.new_column(value.ty.clone());
             if let Type::Record(declared) = &value.ty {
+                let mut row = column;
+                if !domains.is_empty() {
+                    row = self.new_column(value.ty.clone());
+                    let value = self.with_constrained_fields(self.column(column), domains)?;
+                    checked.push(Computed { column: row, value });
+                }
                 for (position, Field { name, ty }) in declared.iter().cloned().enumerate() {
                     let id = self.new_column(ty.clone());
                     fields.push(Computed {
                         column: id,
-                        value: Expr::new(Operation::Field(position), [self.column(column)], ty),
+                        value: Expr::new(Operation::Field(position), [self.column(row)], ty),
                     });
                     columns.push(NamedColumn { name, id });
                 }
@@ -139,6 +148,6 @@ impl<'a> Binder<'a> {
             is_scalar: columns.len() == 1 && fields.is_empty(),
             ..FromItem::new(Some(name.into()), columns)
         };
-        Ok((Relation::OneRow.then(step).then(Step::Compute(fields)), item))
+        Ok((Relation::OneRow.then(step).then(Step::Compute(checked)).then(Step::Compute(fields)), item))
     }
 }

@@ -28,6 +28,7 @@ pub(crate) fn routine(name: String) -> Routine {
         overloads: None,
         volatility: None,
         settings: Vec::new(),
+        planner: Default::default(),
         is_interpreted: false,
     }
 }

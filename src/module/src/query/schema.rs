@@ -249,6 +249,10 @@ impl Schema for CatalogSchema {
         self.state.format >= catalog::op::FORMAT_26
     }
 
+    fn supports_format_28(&self) -> bool {
+        self.state.format >= catalog::op::FORMAT_28
+    }
+
     fn supports_table_locks(&self) -> bool {
         self.state.format >= catalog::op::FORMAT_WITH_DRAFTS
     }

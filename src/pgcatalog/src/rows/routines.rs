@@ -2,10 +2,10 @@
 
 use super::Rows;
 use crate::builtins;
-use crate::definitions::{self, type_without_modifier};
+use crate::definitions::{self, DEFAULT_COST, DEFAULT_ROWS, type_without_modifier};
 use crate::snapshot::Catalog;
 use catalog::access::Object;
-use model::routine::{Parameter, ParameterMode, RoutineKind, Volatility};
+use model::routine::{ParallelSafety, Parameter, ParameterMode, RoutineKind, Volatility};
 use postgres::oids;
 use postgres::types::Type;
 
@@ -32,7 +32,8 @@ pub fn fill_pg_proc(catalog: &Catalog, rows: &mut Rows) {
             oid: *oid, proname: catalog.bare_name(routine.sql_name()),
             pronamespace: catalog.namespace_of(&routine.name), proacl: catalog.acl(&object),
             proowner: oids::of_role(catalog.state.access.owner(&object)), prosecdef: routine.as_owner,
-            prolang: builtins::language_oid(routine.language), procost: 100.0, proparallel: 'u',
+            prolang: builtins::language_oid(routine.language), procost: f64::from(routine.planner.cost.unwrap_or(DEFAULT_COST)),
+            proparallel: parallel_code(routine.planner.parallel), proleakproof: routine.planner.is_leakproof == Some(true),
             prokind: if routine.kind == RoutineKind::Procedure { 'p' } else { 'f' },
             proisstrict: routine.is_strict, provolatile: volatility_code(routine.volatility),
             pronargs: types.len(), proargtypes: types, prorettype: definitions::result_type(catalog, routine),
@@ -44,7 +45,7 @@ pub fn fill_pg_proc(catalog: &Catalog, rows: &mut Rows) {
             set!(rows, prokind: 'a', prolang: builtins::INTERNAL_LANGUAGE, procost: 1.0, prosrc: "aggregate_dummy");
         }
         if routine.returns.is_set() {
-            set!(rows, proretset: true, prorows: 1000.0);
+            set!(rows, proretset: true, prorows: f64::from(routine.planner.rows.unwrap_or(DEFAULT_ROWS)));
         }
         if !columns.is_empty() || parameters.iter().any(|parameter| parameter.mode != ParameterMode::In) {
             let all = parameters.iter().map(|it| (definitions::parameter_type(catalog, it), mode_code(it.mode)));
@@ -69,6 +70,14 @@ fn volatility_code(volatility: Option<Volatility>) -> char {
         Some(Volatility::Immutable) => 'i',
         Some(Volatility::Stable) => 's',
         Some(Volatility::Volatile) | None => 'v',
+    }
+}
+
+fn parallel_code(safety: Option<ParallelSafety>) -> char {
+    match safety {
+        Some(ParallelSafety::Safe) => 's',
+        Some(ParallelSafety::Restricted) => 'r',
+        Some(ParallelSafety::Unsafe) | None => 'u',
     }
 }
 

@@ -4,8 +4,8 @@ use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::compute::filter;
 use datafusion::arrow::datatypes::{FieldRef, Schema};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::AggregateUDF;
 use datafusion::logical_expr::function::AccumulatorArgs;
+use datafusion::logical_expr::{Accumulator, AggregateUDF};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::scalar::ScalarValue;
 use sql_functions::limits::check_budget;
@@ -32,18 +32,6 @@ impl FrameAggregate<'_> {
         counted: Option<&BooleanArray>,
         frames: &[Range<usize>],
     ) -> DfResult<ArrayRef> {
-        let Self { function, is_distinct, exprs, fields } = *self;
-        let call = AccumulatorArgs {
-            return_field: function.return_field(fields)?,
-            schema: &Schema::new(fields.to_vec()),
-            ignore_nulls: false,
-            order_bys: &[],
-            is_reversed: false,
-            name: function.name(),
-            is_distinct,
-            exprs,
-            expr_fields: fields,
-        };
         let part = |from: usize, to: usize| {
             let rows = |column: &ArrayRef| match (column.slice(from, to - from), counted) {
                 (rows, Some(counted)) => filter(&rows, &counted.slice(from, to - from)),
@@ -51,12 +39,12 @@ impl FrameAggregate<'_> {
             };
             arguments.iter().map(rows).collect::<Result<Vec<_>, _>>()
         };
-        let (mut accumulator, mut held) = (function.create_sliding_accumulator(call.clone())?, 0..0);
+        let (mut accumulator, mut held) = (self.start()?, 0..0);
         let mut results = Vec::with_capacity(frames.len());
         for frame in frames {
             check_budget()?;
             if frame.start >= held.end {
-                (accumulator, held) = (function.create_sliding_accumulator(call.clone())?, frame.start..frame.start);
+                (accumulator, held) = (self.start()?, frame.start..frame.start);
             }
             if frame.end > held.end {
                 accumulator.update_batch(&part(held.end, frame.end)?)?;
@@ -68,5 +56,35 @@ impl FrameAggregate<'_> {
             results.push(accumulator.evaluate()?);
         }
         ScalarValue::iter_to_array(results)
+    }
+
+    /// Like `evaluate`, for frames with gaps. An accumulator can drop only its first rows, so each frame starts again.
+    pub fn evaluate_parts(&self, arguments: &[ArrayRef], frames: &[[Range<usize>; 3]]) -> DfResult<ArrayRef> {
+        let mut results = Vec::with_capacity(frames.len());
+        for parts in frames {
+            check_budget()?;
+            let mut accumulator = self.start()?;
+            for part in parts.iter().filter(|part| !part.is_empty()) {
+                let rows: Vec<_> = arguments.iter().map(|column| column.slice(part.start, part.len())).collect();
+                accumulator.update_batch(&rows)?;
+            }
+            results.push(accumulator.evaluate()?);
+        }
+        ScalarValue::iter_to_array(results)
+    }
+
+    fn start(&self) -> DfResult<Box<dyn Accumulator>> {
+        let Self { function, is_distinct, exprs, fields } = *self;
+        function.create_sliding_accumulator(AccumulatorArgs {
+            return_field: function.return_field(fields)?,
+            schema: &Schema::new(fields.to_vec()),
+            ignore_nulls: false,
+            order_bys: &[],
+            is_reversed: false,
+            name: function.name(),
+            is_distinct,
+            exprs,
+            expr_fields: fields,
+        })
     }
 }

@@ -179,8 +179,21 @@ pub struct Handlers {
 
 #[derive(Debug)]
 pub struct Step {
-    pub line: u64,
+    pub place: Place,
     pub action: Action,
+}
+
+/// Identifies a step in the context of an error.
+#[derive(Clone, Copy, Debug)]
+pub struct Place {
+    pub line: u64,
+    /// PostgreSQL's name for the kind of statement.
+    pub statement: &'static str,
+}
+
+impl Place {
+    pub const BLOCK: &str = "statement block";
+    pub const START: Self = Self { line: 1, statement: Self::BLOCK };
 }
 
 #[derive(Debug)]

@@ -5,7 +5,7 @@
 
 use crate::ddl::constraints::alter_table_change;
 use crate::ddl::time_zones::check_no_named_zones;
-use crate::dml::{DefaultInputs, coerce_to_column};
+use crate::dml::{DefaultInputs, coerce_to_column, statement_start_us};
 use crate::program::parse_text;
 use model::precision::rounded_digits;
 use model::program::Step;
@@ -36,7 +36,8 @@ pub(super) fn with_computed_default(
     zone: TimeZone,
 ) -> Result<Vec<Alteration>> {
     let after = Table { columns: vec![column.clone()], ..table.clone() };
-    let inputs = DefaultInputs { now_us, zone, random: &|| cluster.random(), numbers: Vec::new() };
+    let statement_us = statement_start_us(cluster, now_us);
+    let inputs = DefaultInputs { now_us, statement_us, zone, random: &|| cluster.random(), numbers: Vec::new() };
     let for_all_rows = match &column.default {
         // It was computed by `exec::added_columns`.
         Some(Value::Null) => Some(Value::Null),

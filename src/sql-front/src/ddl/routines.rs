@@ -12,7 +12,7 @@ use crate::names::{NameResolver, usage_of_schema};
 use crate::parse::body::bound_names::with_bound_names;
 use crate::statement::RoutineName;
 use crate::statement::routines::{DeferredDefinition, RoutineAttributes, SettingChange};
-use model::routine::{BodyForm, Language, Parameter, Routine, RoutineKind, signature_type};
+use model::routine::{BodyForm, Language, Parameter, PlannerAttributes, Routine, RoutineKind, signature_type};
 use model::table::NAME_BYTES_MAX;
 use model::user_type::HasTypes;
 use model::{Code, ColumnType, Error, PrivilegeTarget, Result, SchemaChange, sqlstate};
@@ -47,6 +47,7 @@ pub(crate) fn complete_definition(
         at += 1;
     });
     routine.row_types().try_for_each(|table| check_row_type(table, schema))?;
+    routine.planner = stored_attributes(parsed.planner, &routine, schema);
     change_settings(&mut routine, &deferred.settings, schema)?;
     for default in routine.parameters.iter_mut().filter_map(|parameter| parameter.default_expression.as_mut()) {
         cast_calls::lower_in_text(default, schema)?;
@@ -68,6 +69,14 @@ pub(crate) fn complete_definition(
         None => set_name(&mut routine, &parsed.name, schema)?,
     }
     Ok(routine)
+}
+
+/// Leaves out the attributes that PostgreSQL would refuse in a dump, and all of them until each instance can store them.
+fn stored_attributes(written: PlannerAttributes, routine: &Routine, schema: &dyn Schema) -> PlannerAttributes {
+    if routine.kind != RoutineKind::Function || !schema.supports_format_28() {
+        return PlannerAttributes::default();
+    }
+    PlannerAttributes { rows: written.rows.filter(|_| routine.returns.is_set()), ..written }
 }
 
 fn check_row_type(name: &str, schema: &dyn Schema) -> Result<()> {
@@ -181,6 +190,7 @@ pub(super) fn alter(
     routine.volatility = attributes.volatility.or(routine.volatility);
     routine.is_strict = attributes.is_strict.unwrap_or(routine.is_strict);
     routine.as_owner = attributes.as_owner.unwrap_or(routine.as_owner);
+    routine.planner = stored_attributes(attributes.planner.or(routine.planner), &routine, names.schema);
     change_settings(&mut routine, &attributes.settings, names.schema)?;
     // The catalog keeps this field by itself, and builds before format 12 do not know it.
     routine.named_in_format = None;

@@ -71,7 +71,13 @@ pub async fn complete(
             }
             None => Vec::new(),
         };
-        let inputs = DefaultInputs { now_us, zone: zones::TimeZone::UTC, random: &|| source.random(), numbers };
+        let inputs = DefaultInputs {
+            now_us,
+            statement_us: now_us,
+            zone: zones::TimeZone::UTC,
+            random: &|| source.random(),
+            numbers,
+        };
         generated.push((position, inputs.values(table, position, count)?));
     }
     let rows = default_rows(table, &given.columns, &given.rows, generated).into_iter().zip(given.rows);

@@ -5,13 +5,14 @@ use crate::expand::calls::keep_functions;
 use crate::parse::template::parse_query_template;
 use crate::program::rules_of;
 use crate::program::session_calls::substitute_user;
-use crate::program::times::reads_clock;
+use crate::program::times::{reads_clock, reads_statement_start};
 use crate::program::user_calls::parse_if_postponed;
 use model::program::{EvalContext, Step};
 use model::{
     Code, ColumnType, CompiledExpression, Error, Generated, PrivilegeTarget, Result, Sequence, Table, Value, sqlstate,
 };
 use postgres::local_time::convert_for_assignment;
+use sql_cluster::Cluster;
 use sql_cluster::expression::plan;
 use sqlparser::ast::{SelectItem, SetExpr};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -19,8 +20,10 @@ use zones::TimeZone;
 
 /// The inputs of a column's generated values.
 pub(crate) struct DefaultInputs<'a> {
-    /// When the statement began, in microseconds since 1970-01-01 UTC.
+    /// The value of `now()`, in microseconds since 1970-01-01 UTC.
     pub now_us: i64,
+    /// The value of `statement_timestamp()`.
+    pub statement_us: i64,
     pub zone: TimeZone,
     pub random: &'a dyn Fn() -> Result<[u8; 16]>,
     /// The next values of the column's sequence, if it has one.
@@ -32,15 +35,21 @@ impl DefaultInputs<'_> {
     ///
     /// Errors: those of the expression.
     pub fn values(&self, table: &Table, position: usize, count: usize) -> Result<Vec<Value>> {
-        if !matches!(&table.columns[position].generated, Some(Generated::Computed(program)) if reads_clock(program)) {
-            return self.values_at_one_time(table, position, count);
+        let at = |now_us| DefaultInputs { now_us, numbers: Vec::new(), ..*self };
+        match &table.columns[position].generated {
+            Some(Generated::Computed(program)) if reads_clock(program) => {}
+            Some(Generated::Computed(program))
+                if self.statement_us != self.now_us && reads_statement_start(program) =>
+            {
+                return at(self.statement_us).values_at_one_time(table, position, count);
+            }
+            _ => return self.values_at_one_time(table, position, count),
         }
         let mut values = Vec::with_capacity(count);
         for _ in 0..count {
             let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             let now_us = i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX);
-            let inputs = DefaultInputs { now_us, zone: self.zone, random: self.random, numbers: Vec::new() };
-            values.extend(inputs.values_at_one_time(table, position, 1)?);
+            values.extend(at(now_us).values_at_one_time(table, position, 1)?);
         }
         Ok(values)
     }
@@ -76,6 +85,11 @@ impl DefaultInputs<'_> {
         let operands = std::iter::once(Value::TimestampTz(self.now_us)).chain(inputs.iter().map(|_| Value::Null));
         plan(text, &inputs, rules_of(program)?.in_zone(self.zone))?.evaluate(operands.collect())
     }
+}
+
+/// The value of `statement_timestamp()`. It differs from that of `now()` only for a PostgreSQL client.
+pub(crate) fn statement_start_us(cluster: &dyn Cluster, now_us: i64) -> i64 {
+    cluster.client_session().map_or(now_us, |client| client.activity.statement_start_us())
 }
 
 /// Whether the time zone can affect a default. It is of no importance for a random UUID with a timestamp.
@@ -114,7 +128,9 @@ impl DmlExecution<'_> {
             Some(sequence) => self.cluster.next_sequence_values(sequence, count, self.deadline).await?,
             None => Vec::new(),
         };
-        let inputs = DefaultInputs { now_us: self.now_us, zone: self.zone, random: &|| self.cluster.random(), numbers };
+        let (now_us, statement_us) = (self.now_us, statement_start_us(&**self.cluster, self.now_us));
+        let inputs =
+            DefaultInputs { now_us, statement_us, zone: self.zone, random: &|| self.cluster.random(), numbers };
         inputs.values(table, position, count)
     }
 

@@ -49,7 +49,8 @@ pub(super) use by_key::{KeyedChange, KeyedSelect};
 pub(super) use casts::{SourceCasts, TargetTypes, has_styles, needs_typed_cast, target_types, typed_cast};
 pub(super) use conflict::{ChangedRow, ConflictUpdate, conditional_update, insert_change, inserts_for_absent_rows};
 pub(super) use defaults::{
-    DefaultInputs, apply_time_zone, check_complete_row, coerce_given_values, merged_rows, missing_defaults, sequence_of,
+    DefaultInputs, apply_time_zone, check_complete_row, coerce_given_values, merged_rows, missing_defaults,
+    sequence_of, statement_start_us,
 };
 pub use effects::{CallMark, Effects};
 pub(super) use insert::{InsertRows, arbiters, unconditional_insert_change};

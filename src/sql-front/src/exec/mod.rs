@@ -218,7 +218,17 @@ impl Executor {
         let context = &StatementContext { row_sink, ..context.clone() };
         cluster.permit_replicas(parsed.statement.is_query_or_its_explain());
         let nesting = Nesting::default();
-        let run = Execution { executor: self, cluster, text, params, context, deadline, transaction: None, nesting };
+        let run = Execution {
+            executor: self,
+            cluster,
+            text,
+            params,
+            context,
+            deadline,
+            transaction: None,
+            nesting,
+            frame: None,
+        };
         let (mut attempt, mut has_caught_up) = (0, false);
         loop {
             cluster.client_session().inspect(|client| client.begin_attempt());
@@ -351,6 +361,8 @@ pub(super) struct Execution<'a> {
     /// Set while the statements of `BEGIN; ...; COMMIT` or of a procedure run in turn, in one transaction.
     pub(super) transaction: Option<TransactionModes>,
     pub(super) nesting: Nesting,
+    /// The innermost interpreted routine that the statement runs in.
+    pub(super) frame: Option<&'a routine::call_stack::CallFrame<'a>>,
 }
 
 /// The reader of the rows that a statement returns.

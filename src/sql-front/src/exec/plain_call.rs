@@ -86,7 +86,7 @@ impl Execution<'_> {
         let PlainCall { function, arguments, name, ty } = call;
         let columns = Vec::from_iter(ty.map(|ty| (name.clone(), ty)));
         let mut returned = self.begin_calls().call(&function.name, arguments, &columns).await?;
-        // A function that returns nothing gives an empty text, unless it is STRICT and was not called.
+        // A function that returns nothing gives an empty text, unless it gives no row.
         let missing = if ty.is_some() { Value::Null } else { Value::Text(String::new()) };
         let value = returned.pop().map_or(Value::Null, |mut row| row.pop().unwrap_or(missing));
         let (column, mut rows) = (ResultColumn { name, ty: ty.unwrap_or(ColumnType::Text).into() }, Vec::new());

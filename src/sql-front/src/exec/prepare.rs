@@ -50,8 +50,17 @@ impl Executor {
         }
         cluster.admit(&|schema| rights::required_rights(&parsed.statement, schema))?;
         let (deadline, nesting) = (context.deadline, Nesting::default());
-        let execution =
-            Execution { executor: self, cluster, text, params, context, deadline, transaction: None, nesting };
+        let execution = Execution {
+            executor: self,
+            cluster,
+            text,
+            params,
+            context,
+            deadline,
+            transaction: None,
+            nesting,
+            frame: None,
+        };
         let dml = execution.dml_execution(&parsed.statement);
         Compiled::new(parsed, &normalized, arguments, &dml, &cluster.schema(), false)
     }

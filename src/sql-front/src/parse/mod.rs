@@ -240,7 +240,10 @@ pub(super) fn parse_tokens(
     move_set_columns(&mut tokens);
     make_arguments_positional(&mut tokens);
     tokens::column_definitions::add_aliases(&mut tokens);
-    take_exclude(text, &mut tokens)?;
+    tokens::frame_exclusions::move_into_frames(&mut tokens);
+    tokens::grouping_sets::flatten(&mut tokens);
+    tokens::sort_operators::operators_to_directions(&mut tokens);
+    tokens::rows_from::lists_to_calls(text, &mut tokens)?;
     check_periods(text, &tokens)?;
     let recursion_max = if kind == TextKind::Simple { RECURSION_SIMPLE_MAX } else { RECURSION_MAX };
     let parser_of = |tokens, conflict_indexes| {
@@ -420,32 +423,6 @@ fn take_overriding(tokens: &mut Vec<TokenWithSpan>) -> bool {
         }
         None => false,
     }
-}
-
-/// Removes `EXCLUDE NO OTHERS` after a window frame. It is the default, and the parser does not know it.
-///
-/// Errors: `Unsupported` for the other kinds of EXCLUDE.
-fn take_exclude(text: &str, tokens: &mut Vec<TokenWithSpan>) -> Result<()> {
-    const KINDS: [[&str; 2]; 4] = [["no", "others"], ["current", "row"], ["group", ")"], ["ties", ")"]];
-    const BEFORE: [&str; 3] = ["row", "preceding", "following"];
-    let is_kind = |at: usize, [first, second]: [&str; 2]| {
-        let closes = second == ")" && tokens.get(at + 2).is_some_and(|token| token.token == Token::RParen);
-        word_is(tokens.get(at + 1), first) && (closes || word_is(tokens.get(at + 2), second))
-    };
-    let is_behind_frame = |at: usize| BEFORE.iter().any(|word| word_is(tokens.get(at.wrapping_sub(1)), word));
-    let begins = |at: &usize| word_is(tokens.get(*at), "exclude") && is_behind_frame(*at);
-    let found: Vec<usize> = (1..tokens.len()).filter(begins).collect();
-    if let Some(at) = found.iter().find(|at| KINDS[1..].iter().any(|kind| is_kind(**at, *kind))) {
-        let what = "EXCLUDE in the frame of a window is not supported";
-        return Err(error_at(Code::Unsupported, what, text, Position::of(tokens[*at].span.start)));
-    }
-    let removed: Vec<usize> = found.into_iter().filter(|at| is_kind(*at, KINDS[0])).collect();
-    let (mut removed, mut at) = (removed.into_iter().flat_map(|at| at..at + 3).peekable(), 0);
-    tokens.retain(|_| {
-        at += 1;
-        removed.next_if_eq(&(at - 1)).is_none()
-    });
-    Ok(())
 }
 
 /// Inserts the implied space into `TRIM(FROM a)` and `TRIM(TRAILING FROM a)`, because the parser requires it.

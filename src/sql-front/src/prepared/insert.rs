@@ -2,7 +2,7 @@
 //! defaults, look up conflicting rows, compute RETURNING, and write.
 
 use super::run::write_changes;
-use super::text::transaction_time_us;
+use super::text::{statement_time_us, transaction_time_us};
 use super::triggers::{RowTriggers, StatementTriggers};
 use super::{Host, Returning};
 use crate::dml::{self, Arbiter, ChangedRow, DefaultInputs, SourceCasts};
@@ -243,7 +243,7 @@ impl Insert {
         host: &dyn Host,
         taken: &mut TakenNumbers<'s>,
     ) -> Outcome<Vec<Vec<Value>>> {
-        let now_us = transaction_time_us(arguments);
+        let (now_us, statement_us) = (transaction_time_us(arguments), statement_time_us(arguments));
         dml::apply_time_zone(&self.table, &self.columns, &mut given, self.zone).map_err(Abort::evaluation)?;
         let abort = |error: model::Error| match &self.source {
             Source::Values { computed: None, .. }
@@ -261,7 +261,7 @@ impl Insert {
                 Some(sequence) => taken.next(sequence, count, host)?,
                 None => Vec::new(),
             };
-            let inputs = DefaultInputs { now_us, zone: self.zone, random: &|| host.random(), numbers };
+            let inputs = DefaultInputs { now_us, statement_us, zone: self.zone, random: &|| host.random(), numbers };
             if !matches!(self.table.columns[position].generated, Some(Generated::Computed(_))) {
                 generated.push((position, inputs.values(&self.table, position, count)?));
                 continue;

@@ -141,6 +141,11 @@ impl<'t> NormalizedText<'t> {
     }
 }
 
+/// The value of `statement_timestamp()` among the arguments of an execution.
+pub(super) fn statement_time_us(arguments: &[Value]) -> i64 {
+    if let [.., Value::TimestampTz(start_us), _] = arguments { *start_us } else { 0 }
+}
+
 /// The value of `now()` among the arguments of an execution.
 pub(super) fn transaction_time_us(arguments: &[Value]) -> i64 {
     if let Some(Value::TimestampTz(now_us)) = arguments.last() { *now_us } else { 0 }

@@ -1,7 +1,7 @@
 //! The uses of the current time in a table's definition that a program has no step for.
 //!
-//! A default with `clock_timestamp()` has the steps of `now()`, and keeps its text, by which `dml::defaults` knows to
-//! give it the clock's time for each row. In the USING of a type change, the statement's time becomes a literal.
+//! A default with `clock_timestamp()` or `statement_timestamp()` has the steps of `now()`, and keeps its text, by which
+//! `dml::defaults` knows which time to give it. In the USING of a type change, the statement's time becomes a literal.
 
 use super::{Scope, compile_for_column};
 use model::program::Step;
@@ -15,6 +15,9 @@ use sqlparser::ast::{Expr, FunctionArguments, ObjectNamePart};
 use zones::TimeZone;
 
 const CLOCK: &str = "clock_timestamp";
+const STATEMENT_START: &str = "statement_timestamp";
+/// With their kin, such as `localtimestamp`, which begin with the same letters.
+const TRANSACTION_START: [&str; 5] = ["now(", "transaction_timestamp", "current_date", "current_time", "localtime"];
 
 /// Returns a copy of a default with `now()` for `clock_timestamp()`. Returns None if it does not call that function, or
 /// also reads the statement's time, because a program is given only one time.
@@ -25,10 +28,20 @@ pub(crate) fn with_now_for_clock(default: &Expr, ty: ColumnType, scope: Scope<'_
     with(builtin_call("now", [])).filter(|_| !program.steps.contains(&Step::Now))
 }
 
+fn mentions(default: &CompiledExpression, name: &str) -> bool {
+    default.text.as_bytes().windows(name.len()).any(|word| word.eq_ignore_ascii_case(name.as_bytes()))
+}
+
 /// Whether the time that a default reads is that of the clock.
 pub(crate) fn reads_clock(default: &CompiledExpression) -> bool {
+    default.steps.contains(&Step::Now) && mentions(default, CLOCK)
+}
+
+/// Whether the only time that a default reads is the start of the statement.
+pub(crate) fn reads_statement_start(default: &CompiledExpression) -> bool {
     default.steps.contains(&Step::Now)
-        && default.text.as_bytes().windows(CLOCK.len()).any(|word| word.eq_ignore_ascii_case(CLOCK.as_bytes()))
+        && mentions(default, STATEMENT_START)
+        && !TRANSACTION_START.iter().any(|name| mentions(default, name))
 }
 
 /// Returns a copy of an expression with literals for the statement's time.

@@ -515,7 +515,10 @@ impl<'a> Compiler<'a> {
             Some(Generated::Computed(program)) if crate::program::times::reads_clock(program) => {
                 return Err(not_on_keys("a default calls clock_timestamp"));
             }
-            Some(Generated::Computed(program)) => self.relocate(program.clone(), frame),
+            Some(Generated::Computed(program)) => {
+                self.script.reads_statement_start |= crate::program::times::reads_statement_start(program);
+                self.relocate(program.clone(), frame)
+            }
             Some(Generated::Identity { sequence, .. } | Generated::NextOf { sequence, .. }) => {
                 let number = self.number(sequence.clone());
                 column(number)

@@ -175,7 +175,8 @@ impl Procedure {
             return None;
         }
         let serves_caller = |script: &Script| script.served_arguments != ServedArguments::None || !schema.uses_binder();
-        self.script.as_ref().filter(|script| serves_caller(script) && script.follows(rules))
+        let has_time = |script: &Script| !script.reads_statement_start || schema.client_session().is_none();
+        self.script.as_ref().filter(|script| serves_caller(script) && has_time(script) && script.follows(rules))
     }
 }
 

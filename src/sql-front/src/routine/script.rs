@@ -54,6 +54,8 @@ pub struct Script {
     /// The expressions that have the rules of their creator's protocol.
     pub(super) expressions: Vec<SqlExpression>,
     pub(super) served_arguments: ServedArguments,
+    /// Whether a default calls `statement_timestamp()`. A script has only the time of `now()`.
+    pub(super) reads_statement_start: bool,
     /// The cached results of `follows`.
     followed_rules: Variants<(Rules, bool)>,
 }

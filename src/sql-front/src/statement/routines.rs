@@ -1,7 +1,7 @@
 //! The parts of statements about routines whose meaning depends on the schema or on the session.
 
 use model::ColumnType;
-use model::routine::{ParameterMode, Volatility};
+use model::routine::{ParameterMode, PlannerAttributes, Volatility};
 use sql_syntax::Name;
 use sqlparser::ast::DataType;
 
@@ -44,6 +44,7 @@ pub struct RoutineAttributes {
     pub volatility: Option<Volatility>,
     pub is_strict: Option<bool>,
     pub as_owner: Option<bool>,
+    pub planner: PlannerAttributes,
     pub settings: Vec<SettingChange>,
 }
 

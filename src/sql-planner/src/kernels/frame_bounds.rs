@@ -7,6 +7,7 @@ use model::budget::checkpoint;
 use model::{Result, Value};
 use scalar::Type;
 use scalar::order::compare;
+use sql_syntax::frame_exclusion::Exclusion;
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -30,9 +31,14 @@ pub struct KeyOrder {
 pub struct FrameBounds {
     pub start: Bound,
     pub end: Bound,
-    /// None for ROWS, where no row has peers.
-    pub keys: Option<Vec<KeyOrder>>,
+    /// Whether a distance is in rows, and not in groups of peers.
+    pub counts_rows: bool,
+    pub keys: Vec<KeyOrder>,
+    pub exclusion: Option<Exclusion>,
 }
+
+/// The rows of a frame before the excluded ones, the current row if it stays, and the rows after them.
+pub type FrameParts = [Range<usize>; 3];
 
 impl KeyOrder {
     fn compare(&self, left: &Value, right: &Value) -> Result<Ordering> {
@@ -42,9 +48,29 @@ impl KeyOrder {
 }
 
 impl FrameBounds {
-    /// Neither end of a frame comes before that of the previous row.
-    pub fn frames(&self, rows: &[&[Value]]) -> Result<Vec<Range<usize>>> {
-        let starts = self.group_starts(rows)?;
+    /// Without EXCLUDE, the first part is the whole frame.
+    pub fn frames(&self, rows: &[&[Value]]) -> Result<Vec<FrameParts>> {
+        let groups = self.group_starts(rows)?;
+        let whole = match self.counts_rows {
+            true => self.whole_frames(rows, &Vec::from_iter(0..=rows.len()))?,
+            false => self.whole_frames(rows, &groups)?,
+        };
+        let peers = groups.windows(2).flat_map(|group| std::iter::repeat_n(group[0]..group[1], group[1] - group[0]));
+        let parts = |(at, (frame, peers)): (usize, (Range<usize>, Range<usize>))| {
+            let (excluded, kept) = match self.exclusion {
+                None => return [frame, 0..0, 0..0],
+                Some(Exclusion::CurrentRow) => (at..at + 1, 0..0),
+                Some(Exclusion::Group) => (peers, 0..0),
+                Some(Exclusion::Ties) => (peers, at..at + 1),
+            };
+            let within = |at: usize| at.clamp(frame.start, frame.end);
+            [0..excluded.start, kept, excluded.end..rows.len()].map(|part| within(part.start)..within(part.end))
+        };
+        Ok(whole.into_iter().zip(peers).enumerate().map(parts).collect())
+    }
+
+    /// `starts` are the units of distances. Neither end of a frame comes before that of the previous row.
+    fn whole_frames(&self, rows: &[&[Value]], starts: &[usize]) -> Result<Vec<Range<usize>>> {
         let (mut frames, mut start, mut end) = (Vec::with_capacity(rows.len()), 0, 0);
         for (group, peers) in starts.windows(2).enumerate() {
             checkpoint();
@@ -70,11 +96,10 @@ impl FrameBounds {
 
     /// The first row of each group of peers, and then the number of rows.
     fn group_starts(&self, rows: &[&[Value]]) -> Result<Vec<usize>> {
-        let Some(keys) = &self.keys else { return Ok((0..=rows.len()).collect()) };
         let mut starts = Vec::from_iter(rows.first().map(|_| 0));
         for at in 1..rows.len() {
             checkpoint();
-            for ((key, previous), current) in keys.iter().zip(rows[at - 1]).zip(rows[at]) {
+            for ((key, previous), current) in self.keys.iter().zip(rows[at - 1]).zip(rows[at]) {
                 if key.compare(previous, current)?.is_ne() {
                     starts.push(at);
                     break;
@@ -93,7 +118,7 @@ impl FrameBounds {
         bound: &Value,
         skips: fn(Ordering) -> bool,
     ) -> Result<usize> {
-        while let (Some([key]), Some([value, ..])) = (self.keys.as_deref(), rows.get(at))
+        while let ([key], Some([value, ..])) = (&self.keys[..], rows.get(at))
             && skips(key.compare(value, bound)?)
         {
             at += 1;

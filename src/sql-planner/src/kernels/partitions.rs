@@ -3,7 +3,7 @@
 //! Its arguments are those of the call, and then a record for `frame_bounds`. It keeps the rest of the call to itself,
 //! so no fragment can name it, and it runs on the router.
 
-use super::frame_bounds::FrameBounds;
+use super::frame_bounds::{FrameBounds, FrameParts};
 use crate::{expected, forms};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array, UInt64Array};
 use datafusion::arrow::compute::take;
@@ -121,17 +121,24 @@ impl PartitionEvaluator for Evaluator {
             Computation::Aggregate { function, is_distinct } => {
                 let (exprs, fields) = (&self.exprs, &self.fields);
                 let aggregate = FrameAggregate { function, is_distinct: *is_distinct, exprs, fields };
-                return aggregate.evaluate(arguments, None, &frames()?);
+                return match self.call.bounds.exclusion {
+                    Some(_) => aggregate.evaluate_parts(arguments, &frames()?),
+                    None => {
+                        aggregate.evaluate(arguments, None, &Vec::from_iter(frames()?.into_iter().map(|[all, ..]| all)))
+                    }
+                };
             }
             Computation::Ntile => return buckets(counts()?),
             Computation::Lag => shifted(-1)?,
             Computation::Lead => shifted(1)?,
-            Computation::FirstValue => frames()?.into_iter().map(|mut frame| frame.next()).collect(),
-            Computation::LastValue => frames()?.into_iter().map(|mut frame| frame.next_back()).collect(),
+            Computation::FirstValue => frames()?.into_iter().map(|parts| parts.into_iter().flatten().next()).collect(),
+            Computation::LastValue => {
+                frames()?.into_iter().map(|parts| parts.into_iter().flatten().next_back()).collect()
+            }
             Computation::NthValue => {
-                let source = |(frame, count): (Range<usize>, Option<i64>)| match count {
+                let source = |(parts, count): (FrameParts, Option<i64>)| match count {
                     Some(..=0) => Err(count_error("nth_value")),
-                    count => Ok(count.and_then(|count| row_in(frame.clone(), frame.start as i64 + count - 1))),
+                    count => Ok(count.and_then(|count| parts.into_iter().flatten().nth(count as usize - 1))),
                 };
                 frames()?.into_iter().zip(counts()?).map(source).collect::<DfResult<_>>()?
             }
@@ -142,7 +149,7 @@ impl PartitionEvaluator for Evaluator {
 }
 
 impl Evaluator {
-    fn frames(&self, records: &ArrayRef) -> model::Result<Vec<Range<usize>>> {
+    fn frames(&self, records: &ArrayRef) -> model::Result<Vec<FrameParts>> {
         let records = forms::read(records, &self.call.record)?;
         let rows = records.iter().map(from_value::<&[Value]>).collect::<model::Result<Vec<_>>>()?;
         self.call.bounds.frames(&rows)

@@ -11,10 +11,11 @@ use model::{Result, Value};
 use scalar::{Expr, Type};
 use sqlparser::ast::WindowFrameUnits;
 
-/// None unless the frame begins with the partition, and ends with it or at the current row.
+/// None unless the frame begins with the partition, ends with it or at the current row, and has no EXCLUDE.
 fn frame_end(frame: Option<&Frame>) -> Option<FrameEnd> {
-    let Some(Frame { units, start, end }) = frame else { return Some(FrameEnd::LastPeer) };
+    let Some(Frame { units, start, end, exclusion }) = frame else { return Some(FrameEnd::LastPeer) };
     match (start, end, units) {
+        _ if exclusion.is_some() => None,
         (FrameBound::Unbounded, FrameBound::CurrentRow, WindowFrameUnits::Rows) => Some(FrameEnd::CurrentRow),
         (FrameBound::Unbounded, FrameBound::CurrentRow, _) => Some(FrameEnd::LastPeer),
         (FrameBound::Unbounded, FrameBound::Unbounded, _) => Some(FrameEnd::Partition),

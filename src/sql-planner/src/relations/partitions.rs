@@ -1,7 +1,7 @@
 //! Plans the window calls that DataFusion cannot compute, for `kernels::partitions`:
 //!
 //! - a count of `lag`, `lead`, `nth_value` or `ntile` that varies by row;
-//! - a frame that may end before it starts;
+//! - a frame with EXCLUDE, or one that may end before it starts;
 //! - RANGE with an offset over times and intervals, and with days or months outside UTC.
 
 use super::aggregates::Part;
@@ -16,6 +16,7 @@ use datafusion::logical_expr::{self as df, LogicalPlan, WindowUDF};
 use model::Value;
 use model::interval::Interval;
 use scalar::{Base, Expr, Field, Operation, Type};
+use sql_syntax::frame_exclusion::Exclusion;
 use sqlparser::ast::WindowFrameUnits as Units;
 use std::sync::Arc;
 
@@ -26,6 +27,11 @@ pub(super) fn has_varying_count(part: &Part) -> bool {
         _ => None,
     };
     count.is_some_and(|count| count.as_literal().is_none())
+}
+
+/// Whether it matters to a frame which rows have equal keys.
+pub(super) fn has_peers(frame: &Frame) -> bool {
+    frame.units != Units::Rows || matches!(frame.exclusion, Some(Exclusion::Group | Exclusion::Ties))
 }
 
 fn converted(value: Expr, to: Base) -> DfResult<Expr> {
@@ -89,14 +95,14 @@ impl Planner<'_> {
     ) -> DfResult<PartitionFrame> {
         let has_key_values = frame.units == Units::Range && !offsets.is_empty();
         let key_value = |key: &SortKey| if has_key_values { widened(key.value.clone()) } else { Ok(key.value.clone()) };
-        let order = if frame.units == Units::Rows { &[] } else { order };
+        let order = if has_peers(frame) { order } else { &[] };
         let mut values = order.iter().map(key_value).collect::<DfResult<Vec<_>>>()?;
         let keys = order.iter().zip(&values).map(|(key, value)| KeyOrder {
             ty: value.ty.clone(),
             is_descending: key.is_descending,
             are_nulls_first: key.are_nulls_first,
         });
-        let keys = (frame.units != Units::Rows).then(|| keys.collect());
+        let (keys, counts_rows) = (keys.collect(), frame.units == Units::Rows);
         let mut offsets = offsets.iter();
         let mut bound = |bound: &FrameBound| -> DfResult<Bound> {
             let is_following = match bound {
@@ -111,7 +117,8 @@ impl Planner<'_> {
             values.push(moved(expected(order.first(), "a key")?, offset, is_following)?);
             Ok(Bound::KeyValue(values.len() - 1))
         };
-        let bounds = FrameBounds { start: bound(&frame.start)?, end: bound(&frame.end)?, keys };
+        let (start, end) = (bound(&frame.start)?, bound(&frame.end)?);
+        let bounds = FrameBounds { start, end, counts_rows, keys, exclusion: frame.exclusion };
         let ty = Type::Record(values.iter().map(|it| Field { name: String::new(), ty: it.ty.clone() }).collect());
         Ok(PartitionFrame { bounds, record: self.lower(&Expr::new(Operation::Record, values, ty), input)? })
     }

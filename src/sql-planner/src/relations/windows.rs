@@ -2,7 +2,7 @@
 
 use super::Rows;
 use super::aggregates::{Part, Parts};
-use super::partitions::has_varying_count;
+use super::partitions::{has_peers, has_varying_count};
 use crate::exprs::{Lowered, Purpose, call, common_form};
 use crate::forms::{Digits, general_form};
 use crate::kernels::count_error;
@@ -97,7 +97,10 @@ impl Planner<'_> {
         };
         // Without an order of its own, the function sees that of a sorted subquery, but all rows are still peers.
         let name = call.entry.signature.name.as_str();
-        let counts_rows = window.frame.as_ref().is_none_or(|frame| frame.units == Units::Rows);
+        if let Some(frame) = window.frame.as_mut().filter(|_| call.entry.kind == Kind::Window && !reads_frame(name)) {
+            frame.exclusion = None;
+        }
+        let counts_rows = window.frame.as_ref().is_none_or(|frame| !has_peers(frame));
         if window.order.is_empty()
             && !rows.order.is_empty()
             && counts_rows
@@ -109,6 +112,7 @@ impl Planner<'_> {
                 units: Units::Rows,
                 start: FrameBound::Unbounded,
                 end: FrameBound::Unbounded,
+                exclusion: None,
             });
         }
         let plan = self.window_node(rows.plan, &window, parts)?;
@@ -176,7 +180,8 @@ impl Planner<'_> {
         if parts.list.is_empty() {
             return Ok(input);
         }
-        let default = Frame { units: Units::Range, start: FrameBound::Unbounded, end: FrameBound::CurrentRow };
+        let default =
+            Frame { units: Units::Range, start: FrameBound::Unbounded, end: FrameBound::CurrentRow, exclusion: None };
         let (frame, mut window) = (window.frame.as_ref().unwrap_or(&default), window.clone());
         let offsets = self.frame_offsets(frame, &window.order, input.schema())?;
         let mut order_by = self.sort_exprs(&window.order, input.schema())?;
@@ -241,7 +246,7 @@ impl Planner<'_> {
         order: &mut [SortExpr],
         input: &DFSchema,
     ) -> DfResult<Option<WindowFrame>> {
-        if may_end_before_start(frame, offsets) {
+        if frame.exclusion.is_some() || may_end_before_start(frame, offsets) {
             return Ok(None);
         }
         let (units, form) = match (frame.units, order) {

@@ -86,6 +86,10 @@ impl Schema for MemorySchema {
         self.state.format >= ::catalog::op::FORMAT_26
     }
 
+    fn supports_format_28(&self) -> bool {
+        self.state.format >= ::catalog::op::FORMAT_28
+    }
+
     fn supports_format_17(&self) -> bool {
         self.state.format >= ::catalog::op::FORMAT_17
     }

@@ -12,6 +12,7 @@ use model::rules::SqlRules;
 use model::{Code, Error, Result, View};
 use sql_cluster::rules::Rules;
 use sql_cluster::{Schema, SystemColumns};
+use sql_syntax::frame_exclusion::has_exclusion;
 use sql_syntax::parts::quoted;
 use sql_syntax::printing::to_sql;
 use sql_syntax::qualified::QualifiedQuery;
@@ -29,6 +30,10 @@ pub(crate) fn define_view(
     engine: &dyn QueryEngine,
     schema: &dyn Schema,
 ) -> Result<View> {
+    if schema.uses_binder() && !schema.supports_format_28() && has_exclusion(query)? {
+        let error = Error::new(Code::Unsupported, "EXCLUDE in the frame of a view is not supported before format 28");
+        return Err(error.with_hint("upgrade all instances first"));
+    }
     let may_use_binder = schema.uses_binder() && schema.supports_format_25();
     let for_binder = if may_use_binder { row_types::without_row_types(query, schema)? } else { None };
     let uses_binder = for_binder.is_some();

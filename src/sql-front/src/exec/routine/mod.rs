@@ -2,6 +2,7 @@
 
 mod aggregates;
 pub(super) mod cached_plans;
+pub(super) mod call_stack;
 pub(super) mod call_state;
 mod check;
 mod check_function;

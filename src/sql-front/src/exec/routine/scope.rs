@@ -5,6 +5,7 @@
 //! `Cluster` of its own, which shares only the transaction with the calling statement. `nested_statements` runs the
 //! statements of a body, and `transaction_control` has its subtransactions and commits.
 
+use super::call_stack::CallFrame;
 use super::call_state::Counted;
 use crate::exec::{Execution, StatementContext};
 use model::routine::{Language, NESTING_DEPTH_MAX};
@@ -83,6 +84,8 @@ pub(crate) struct RoutineScope<'a> {
     cluster: Arc<dyn Cluster>,
     context: Cow<'a, StatementContext>,
     nesting: Nesting,
+    /// The innermost interpreted routine around this call.
+    pub(super) frame: Option<&'a CallFrame<'a>>,
     _settings: Option<AppliedSettings>,
 }
 
@@ -127,7 +130,8 @@ impl Execution<'_> {
         let rows_max = if entry == RoutineEntry::Procedure { self.context.rows_max } else { usize::MAX };
         let deadline = self.deadline.min(Instant::now() + TIMEOUT_MAX);
         let context = Cow::Owned(StatementContext { row_sink: None, rows_max, deadline, ..self.context.clone() });
-        Ok(RoutineScope { caller: self, cluster, context, nesting, _settings: self.apply_routine_settings(routine)? })
+        let settings = self.apply_routine_settings(routine)?;
+        Ok(RoutineScope { caller: self, cluster, context, nesting, frame: self.frame, _settings: settings })
     }
 
     fn apply_routine_settings(&self, routine: &Routine) -> Result<Option<AppliedSettings>> {
@@ -172,13 +176,14 @@ impl RoutineScope<'_> {
     /// Begins the call of a function that has neither SECURITY DEFINER nor SET, between two statements of this body.
     ///
     /// Errors: `LimitExceeded` beyond `NESTING_DEPTH_MAX`.
-    pub(super) fn enter_callee(&self, function: &Routine) -> Result<RoutineScope<'_>> {
+    pub(super) fn enter_callee<'s>(&'s self, function: &Routine, frame: &'s CallFrame<'s>) -> Result<RoutineScope<'s>> {
         let context = match self.context.rows_max {
             usize::MAX => Cow::Borrowed(&*self.context),
             _ => Cow::Owned(StatementContext { rows_max: usize::MAX, ..StatementContext::clone(&self.context) }),
         };
         let nesting = self.nesting.within(function, RoutineEntry::Function)?;
-        Ok(RoutineScope { caller: self.caller, cluster: Arc::clone(&self.cluster), context, nesting, _settings: None })
+        let cluster = Arc::clone(&self.cluster);
+        Ok(RoutineScope { caller: self.caller, cluster, context, nesting, frame: Some(frame), _settings: None })
     }
 
     pub(crate) fn cluster(&self) -> &dyn Cluster {
@@ -198,6 +203,7 @@ impl RoutineScope<'_> {
             deadline: self.context.deadline,
             transaction,
             nesting: self.nesting,
+            frame: self.frame,
             ..*self.caller
         }
     }

@@ -2,7 +2,9 @@
 
 use super::{BodyParser, DEPTH_MAX, Enclosing, STEPS_MAX};
 use crate::body::names::Scope;
-use crate::body::{Action, Block, Destination, Expression, Step, Target, Variable, VariableType};
+use crate::body::{
+    Action, Block, Destination, Expression, LoopKind, Place, Source, Step, Target, Variable, VariableType,
+};
 use model::routine::{Language, Returns, RoutineKind};
 use model::{Code, Error, Result, sqlstate};
 use sqlparser::tokenizer::Token;
@@ -12,7 +14,41 @@ const CASE_OPERAND: &str = "pico$case";
 
 type Branches = Vec<(Expression, Vec<Step>)>;
 
+/// The statements that PostgreSQL names by their first word.
+const NAMED_STATEMENTS: [&str; 17] = [
+    "ASSERT", "CALL", "CASE", "CLOSE", "COMMIT", "CONTINUE", "DO", "EXECUTE", "EXIT", "FETCH", "IF", "MOVE", "OPEN",
+    "PERFORM", "RAISE", "RETURN", "ROLLBACK",
+];
+
+/// PostgreSQL's name for a statement, if its first words do not tell.
+fn name_of(action: &Action) -> Option<&'static str> {
+    Some(match action {
+        Action::Assign { .. } => "assignment",
+        Action::Block(_) => Place::BLOCK,
+        Action::ReturnNext(_) => "RETURN NEXT",
+        Action::Run { destination: Destination::Result, .. } => "RETURN QUERY",
+        Action::Loop(looped) => match looped.kind {
+            LoopKind::While(None) => "LOOP",
+            LoopKind::While(Some(_)) => "WHILE",
+            LoopKind::Integers(_) => "FOR with integer loop variable",
+            LoopKind::Rows { source: Source::Dynamic { .. }, .. } => "FOR over EXECUTE statement",
+            LoopKind::Rows { .. } => "FOR over SELECT rows",
+            LoopKind::Cursor { .. } => "FOR over cursor",
+            LoopKind::Elements { .. } => "FOREACH over array",
+        },
+        _ => return None,
+    })
+}
+
 impl BodyParser<'_> {
+    fn name_by_first_words(&self) -> &'static str {
+        match self.token_at(1) {
+            _ if !self.is("get") => NAMED_STATEMENTS.into_iter().find(|word| self.is(word)).unwrap_or("SQL statement"),
+            Token::Word(next) if next.value.eq_ignore_ascii_case("stacked") => "GET STACKED DIAGNOSTICS",
+            _ => "GET DIAGNOSTICS",
+        }
+    }
+
     /// Parses `<<name>>`. Returns an empty name if there is none.
     pub(super) fn label(&mut self) -> Result<String> {
         if !self.take_token(&Token::ShiftLeft) {
@@ -73,7 +109,9 @@ impl BodyParser<'_> {
             }
             let line = self.position().map_or(1, |position| position.line);
             if !self.take("null") {
-                steps.push(Step { line, action: self.statement()? });
+                let named = self.name_by_first_words();
+                let action = self.statement()?;
+                steps.push(Step { place: Place { line, statement: name_of(&action).unwrap_or(named) }, action });
             }
             self.end_statement()?;
         }
@@ -162,6 +200,7 @@ impl BodyParser<'_> {
     /// Parses CASE as a block that assigns the operand, if there is one, and then tests the branches in turn.
     fn case_statement(&mut self) -> Result<Action> {
         let (line, outer) = (self.position().map_or(1, |position| position.line), self.scope);
+        let place = Place { line, statement: "CASE" };
         self.require("case")?;
         self.scope = self.names.begin_block(outer, "");
         let (label, mut steps, mut branches) = (self.scope, Vec::new(), Branches::new());
@@ -175,7 +214,7 @@ impl BodyParser<'_> {
                 }
             };
             let to = Target::whole(self.declare(Variable::new(CASE_OPERAND, ty)));
-            steps.push(Step { line, action: Action::Assign { to, subscripts: Vec::new(), value } });
+            steps.push(Step { place, action: Action::Assign { to, subscripts: Vec::new(), value } });
         }
         while branches.is_empty() || self.is("when") {
             self.require("when")?;
@@ -191,7 +230,7 @@ impl BodyParser<'_> {
         self.require("end")?;
         self.require("case")?;
         self.scope = outer;
-        steps.push(Step { line, action: Action::If { branches, otherwise } });
+        steps.push(Step { place, action: Action::If { branches, otherwise } });
         Ok(Action::Block(Box::new(Block { label, variables: Vec::new(), steps, handlers: None })))
     }
 

@@ -27,7 +27,7 @@ mod sql;
 use crate::body::datum::{ANY_CHAR, plain_type, unconstrained_type};
 use crate::body::names::{Names, Scope, TRIGGER_ARGUMENTS, TRIGGER_VARIABLES};
 use crate::body::{
-    Action, Block, Body, Destination, Source, Step, Variable, VariableConflict, VariableType, WrittenBody,
+    Action, Block, Body, Destination, Place, Source, Step, Variable, VariableConflict, VariableType, WrittenBody,
 };
 use crate::parse::old_rules::rules_of_body;
 use crate::parse::scan::{TextLimits, scan};
@@ -137,7 +137,7 @@ pub(crate) fn parse_trigger_condition(routine: &Routine) -> Result<Body> {
     let action = Action::Return(Some(parser.expression(&[])?));
     parser.require_end()?;
     // The text has the catalog's names.
-    Ok(Body { written: None, ..parser.finish(block_of(vec![Step { line: 1, action }])) })
+    Ok(Body { written: None, ..parser.finish(block_of(vec![Step { place: Place::START, action }])) })
 }
 
 /// Parses the text of EXECUTE as a body of one statement, with `arguments` as `$1`, `$2` and so on. Returns None for any
@@ -152,7 +152,7 @@ pub(crate) fn parse_dynamic(text: &str, arguments: Vec<VariableType>, schema: &d
     parser.require_end().ok()?;
     let takes_variables = sql::is_change(&statement.tree) || matches!(*statement.tree, Statement::Query(_));
     let action = Action::Run { source: Source::Sql(statement), destination: Destination::Discard };
-    takes_variables.then(|| parser.finish(block_of(vec![Step { line: 1, action }])))
+    takes_variables.then(|| parser.finish(block_of(vec![Step { place: Place::START, action }])))
 }
 
 /// Builds an anonymous procedure from the body of `DO $$ ... $$`.
@@ -189,6 +189,7 @@ pub(crate) fn anonymous_routine(text: &str, language: Language) -> Routine {
         overloads: None,
         volatility: None,
         settings: Vec::new(),
+        planner: Default::default(),
         is_interpreted: false,
     }
 }

@@ -95,6 +95,7 @@ pub(crate) fn create_routine(
         overloads: None,
         volatility: (kind == RoutineKind::Function).then_some(attributes.volatility.unwrap_or(Volatility::Volatile)),
         settings: Vec::new(),
+        planner: attributes.planner,
         is_interpreted: false,
     };
     signature.declared.into_iter().for_each(|(position, ty)| routine.declare_type(position, ty));

@@ -3,13 +3,15 @@
 use crate::parse::StatementParser;
 use crate::parse::ddl::standard_body::offset;
 use crate::statement::routines::{RoutineAttributes, SettingChange};
-use model::Result;
-use model::routine::Volatility;
+use model::routine::{ParallelSafety, PlannerAttributes, Volatility};
+use model::{Code, Error, Result, sqlstate};
 use postgres::variables::{self, Command};
 use sqlparser::tokenizer::Token;
 
 const VOLATILITIES: [(&str, Volatility); 3] =
     [("IMMUTABLE", Volatility::Immutable), ("STABLE", Volatility::Stable), ("VOLATILE", Volatility::Volatile)];
+const PARALLEL_SAFETIES: [(&str, ParallelSafety); 3] =
+    [("UNSAFE", ParallelSafety::Unsafe), ("RESTRICTED", ParallelSafety::Restricted), ("SAFE", ParallelSafety::Safe)];
 
 /// Parses an attribute, if one comes next. Returns whether it did.
 pub(super) fn take_attribute(source: &mut StatementParser, attributes: &mut RoutineAttributes) -> Result<bool> {
@@ -38,7 +40,7 @@ pub(super) fn take_attribute(source: &mut StatementParser, attributes: &mut Rout
     {
         return Err(source.unsupported(&format!("{word} for a routine"), at).with_hint("leave it out"));
     } else {
-        return take_planner_hint(source);
+        return take_planner_attribute(source, &mut attributes.planner);
     }
     Ok(true)
 }
@@ -58,16 +60,37 @@ pub(crate) fn take_setting(source: &mut StatementParser) -> Result<Option<Settin
     }))
 }
 
-/// Skips an attribute that only informs PostgreSQL's planner, and cannot change a result.
-fn take_planner_hint(source: &mut StatementParser) -> Result<bool> {
-    if source.take_word("PARALLEL") || source.take_word("COST") || source.take_word("ROWS") {
-        source.parser.next_token();
-        return Ok(true);
+fn take_planner_attribute(source: &mut StatementParser, attributes: &mut PlannerAttributes) -> Result<bool> {
+    if source.take_word("PARALLEL") {
+        let written = source.name()?.text;
+        let Some((_, safety)) = PARALLEL_SAFETIES.into_iter().find(|(word, _)| written.eq_ignore_ascii_case(word))
+        else {
+            return Err(Error::new(Code::Syntax, "PARALLEL must be SAFE, RESTRICTED or UNSAFE"));
+        };
+        attributes.parallel = Some(safety);
+    } else if source.take_word("COST") {
+        attributes.cost = Some(estimate(source, "COST")?);
+    } else if source.take_word("ROWS") {
+        attributes.rows = Some(estimate(source, "ROWS")?);
+    } else if source.is_word("NOT") || source.is_word("LEAKPROOF") {
+        attributes.is_leakproof = Some(!source.take_word("NOT"));
+        source.expect_word("LEAKPROOF")?;
+    } else {
+        return Ok(false);
     }
-    if source.take_word("NOT") {
-        return source.expect_word("LEAKPROOF").map(|()| true);
-    }
-    Ok(source.take_word("LEAKPROOF"))
+    Ok(true)
+}
+
+/// Parses the number after COST or ROWS, which the catalog shows as a REAL.
+fn estimate(source: &mut StatementParser, attribute: &str) -> Result<f32> {
+    let is_negative = !source.parser.consume_token(&Token::Plus) && source.parser.consume_token(&Token::Minus);
+    let Token::Number(digits, _) = &source.parser.peek_token_ref().token else { return source.expected("a number") };
+    let number = digits.parse::<f32>().ok().filter(|number| !is_negative && number.is_finite() && *number > 0.0);
+    source.parser.next_token();
+    number.ok_or_else(|| {
+        let message = format!("{attribute} must be positive, and fit the type real");
+        Error::precise(Code::InvalidStatement, sqlstate::INVALID_PARAMETER_VALUE, message)
+    })
 }
 
 fn setting_name(source: &mut StatementParser) -> Result<String> {

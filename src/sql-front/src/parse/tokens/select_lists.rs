@@ -51,7 +51,7 @@ pub(super) fn items_of_one_token(tokens: &[TokenWithSpan]) -> Vec<(usize, usize)
 }
 
 /// Returns the positions of the tokens that are in such a list, and outside the parentheses of its items.
-fn positions(tokens: &[TokenWithSpan]) -> Vec<usize> {
+pub(super) fn positions(tokens: &[TokenWithSpan]) -> Vec<usize> {
     let (mut found, mut outer, mut is_in_list) = (Vec::new(), Vec::new(), false);
     for (at, token) in tokens.iter().enumerate() {
         match token.token {

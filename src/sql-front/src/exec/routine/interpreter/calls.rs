@@ -85,7 +85,7 @@ impl Interpreter<'_> {
         arguments: Vec<Scalar>,
     ) -> BoxFuture<'s, Result<Value>> {
         Box::pin(async move {
-            let scope = self.scope.enter_callee(&callee.procedure.routine)?;
+            let scope = self.scope.enter_callee(&callee.procedure.routine, &self.frame)?;
             let start =
                 Start { rules: callee.rules, now_us: self.now_us, has_session: self.has_session }.for_next_call();
             let mut interpreter = Interpreter::with_cache(&scope, &callee.procedure, start, &mut callee.cache);

@@ -47,7 +47,7 @@ impl Interpreter<'_> {
             else {
                 return Ok(Flow::Next);
             };
-            (self.line, steps) = (step.line, rest);
+            (self.frame.place, steps) = (step.place, rest);
             if let Action::If { branches, otherwise } = &step.action
                 && let Some(chosen) = self.cached_choice(branches, otherwise.as_deref())?
             {
@@ -109,7 +109,7 @@ impl Interpreter<'_> {
             }
             Action::ReturnNext(None) => self.add_outputs()?,
             Action::Raise(raise) => self.raise(raise).await?,
-            Action::RaiseAgain => return Err(self.handled_error("RAISE without arguments")?.clone()),
+            Action::RaiseAgain => return self.raise_again(),
             Action::Assert { condition, message } => self.assert(condition, message.as_ref()).await?,
             Action::Diagnostics(items) => self.get_diagnostics(items)?,
             Action::Open(open) => Box::pin(self.open(open)).await.map(drop)?,

@@ -4,7 +4,8 @@ use super::memory::check_value_size;
 use super::{Flow, Interpreter};
 use crate::body::datum::{Datum, Scalar};
 use crate::body::raise::{Raise, raised_message};
-use crate::body::{Diagnostic, Expression, Handlers, Step, Target};
+use crate::body::{Diagnostic, Expression, Handlers, Place, Step, Target};
+use crate::exec::routine::call_stack::{CallFrame, Wording};
 use crate::exec::routine::scope::is_catchable;
 use crate::routine::values::output_text;
 use light::value::heap_bytes;
@@ -14,6 +15,21 @@ use postgres::wording::in_postgres_wording;
 
 /// The text of a NULL argument of RAISE.
 const NULL_TEXT: &str = "<NULL>";
+
+/// An error whose handler is running.
+pub(super) struct HandledError {
+    error: Error,
+    /// The step that has failed.
+    place: Place,
+}
+
+/// Adds lines to an error's context, which has those of the calls that it has ended.
+fn context_with(error: &Error, outer: String) -> String {
+    match error.details.as_ref().and_then(|details| details.context.as_ref()) {
+        Some(inner) => format!("{inner}\n{outer}"),
+        None => outer,
+    }
+}
 
 impl Interpreter<'_> {
     /// Runs the steps of a block in a subtransaction. After an error, undoes them and runs its handler.
@@ -36,7 +52,7 @@ impl Interpreter<'_> {
         self.close_cursors_from(first_cursor);
         self.store(handlers.sqlstate, Datum::Scalar(Scalar::text(error.sqlstate())))?;
         self.store(handlers.sqlstate + 1, Datum::Scalar(Scalar::text(self.message_of(&error))))?;
-        self.handled.push(error);
+        self.handled.push(HandledError { error, place: self.frame.place });
         let flow = self.steps(handler).await;
         self.handled.pop();
         flow
@@ -51,27 +67,28 @@ impl Interpreter<'_> {
     }
 
     /// The error whose handler is running. `statement` names what needs it.
-    pub(super) fn handled_error(&self, statement: &str) -> Result<&Error> {
+    fn handled_error(&self, statement: &str) -> Result<&HandledError> {
         self.handled.last().ok_or_else(|| {
             let message = format!("{statement} can be used only in an exception handler");
             Error::precise(Code::Procedure, sqlstate::STACKED_DIAGNOSTICS_WITHOUT_HANDLER, message)
         })
     }
 
-    /// Names the routine, and the line of the running step.
-    fn context(&self) -> String {
-        match self.routine.sql_name() {
-            "" => format!("block line {}", self.line),
-            name => format!("{} {name} line {}", self.routine.kind, self.line),
-        }
+    /// RAISE without arguments. The context stays that of the step that has failed.
+    pub(super) fn raise_again(&mut self) -> Result<Flow> {
+        let HandledError { error, place } = self.handled_error("RAISE without arguments")?;
+        let error = error.clone();
+        self.frame.place = *place;
+        Err(error)
+    }
+
+    fn wording(&self) -> Wording {
+        if self.has_session { Wording::Postgres } else { Wording::Own }
     }
 
     /// Adds this call to the stack of calls in an error's context.
     pub(super) fn with_context(&self, error: Error) -> Error {
-        let context = match error.details.as_ref().and_then(|details| details.context.as_ref()) {
-            Some(inner) => format!("{inner}\n{}", self.context()),
-            None => self.context(),
-        };
+        let context = context_with(&error, self.frame.describe(self.wording()));
         error.with_context(context)
     }
 
@@ -126,11 +143,12 @@ impl Interpreter<'_> {
     }
 
     fn diagnostic(&self, item: Diagnostic) -> Result<Scalar> {
-        let error = || self.handled_error("GET STACKED DIAGNOSTICS");
+        let handled = || self.handled_error("GET STACKED DIAGNOSTICS");
+        let error = || handled().map(|handled| &handled.error);
         let details = || -> Result<ErrorDetails> { Ok(error()?.details.as_deref().cloned().unwrap_or_default()) };
         let text = match item {
             Diagnostic::RowCount => return Ok(Scalar::new(Value::Integer(self.row_count as i64), ColumnType::BigInt)),
-            Diagnostic::Context => Some(self.context()),
+            Diagnostic::Context => Some(self.frame.describe_stack(self.wording())),
             Diagnostic::Sqlstate => Some(error()?.sqlstate().to_owned()),
             Diagnostic::Message => Some(self.message_of(error()?)),
             Diagnostic::Detail => details()?.detail,
@@ -139,7 +157,10 @@ impl Interpreter<'_> {
                 let detail = details()?.detail;
                 error()?.hint.clone().filter(|hint| Some(hint) != detail.as_ref())
             }
-            Diagnostic::ErrorContext => details()?.context.or_else(|| Some(self.context())),
+            Diagnostic::ErrorContext => {
+                let failed = CallFrame { place: handled()?.place, ..self.frame };
+                Some(context_with(error()?, failed.describe_stack(self.wording())))
+            }
             Diagnostic::Schema | Diagnostic::Table => details()?.table.map(|table| {
                 let (schema, name) = self.schema().split_name(&table);
                 if item == Diagnostic::Schema { schema.to_owned() } else { name.to_owned() }

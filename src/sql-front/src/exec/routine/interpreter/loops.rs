@@ -58,14 +58,15 @@ impl Interpreter<'_> {
             Box::pin(self.check_interrupts()).await?;
         }
         // Most iterations of a short loop need no future, which would take longer to build than they run.
-        let (mut flow, mut rest) = (Flow::Next, &looped.steps[..]);
+        let (mut flow, mut rest, own_place) = (Flow::Next, &looped.steps[..], self.frame.place);
         while let (Flow::Next, [step, later @ ..]) = (flow, rest) {
-            self.line = step.line;
+            self.frame.place = step.place;
             (flow, rest) = match self.cached_step(&step.action)? {
                 Some(flow) => (flow, later),
                 None => (Box::pin(self.steps(rest)).await?, &[][..]),
             };
         }
+        self.frame.place = own_place;
         Ok(match flow {
             Flow::Next => None,
             Flow::Jump(Jump::Continue(label)) if label == looped.label => None,

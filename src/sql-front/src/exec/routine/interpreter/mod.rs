@@ -43,9 +43,10 @@ pub(super) use cache::ExpressionCache;
 pub(super) use expressions::holds;
 pub(in crate::exec) use query_calls::FunctionCalls;
 
+use super::call_stack::CallFrame;
 use super::scope::RoutineScope;
 use crate::body::datum::{Datum, Scalar};
-use crate::body::{Body, Jump, Target};
+use crate::body::{Body, Jump, Place, Target};
 use crate::exec::Execution;
 use crate::expand::variables::Input;
 use crate::routine::Procedure;
@@ -55,10 +56,11 @@ use crate::routine::formula::Inputs;
 use crate::routine::values::{needs_no_conversion, record_of};
 use crate::trigger_call::TriggerCall;
 use cursors::Cursors;
+use errors::HandledError;
 use memory::Memory;
 use model::routine::{Language, Routine};
 use model::rules::SqlRules;
-use model::{ColumnType, Error, Result, Value};
+use model::{ColumnType, Result, Value};
 use results::ResultRows;
 use scalar::text_format::split_row;
 use sql_cluster::Schema;
@@ -84,15 +86,14 @@ pub(super) struct Interpreter<'a> {
     /// The value after RETURN.
     returned: Option<Datum>,
     /// The errors whose handlers are running, innermost last.
-    handled: Vec<Error>,
+    handled: Vec<HandledError>,
     memory: Memory,
     cache: &'a mut ExpressionCache,
     /// The rows of the last statement.
     row_count: u64,
     /// The rows that all statements have changed.
     changed: u64,
-    /// The line of the running step.
-    line: u64,
+    frame: CallFrame<'a>,
     now_us: i64,
     /// Whether the caller is a PostgreSQL client.
     has_session: bool,
@@ -156,7 +157,12 @@ impl<'a> Interpreter<'a> {
             cache,
             row_count: 0,
             changed: 0,
-            line: 1,
+            frame: CallFrame {
+                routine: &procedure.routine,
+                body: &compiled.body,
+                place: Place::START,
+                caller: scope.frame,
+            },
             now_us,
             has_session,
             rules,
@@ -254,7 +260,7 @@ impl<'a> Interpreter<'a> {
     fn execution_of<'s>(&'s self, text: &'s str, params: &'s [Value]) -> Execution<'s> {
         self.cache.progress.begin_generation();
         self.cache.progress.add_unknown_work();
-        self.scope.execution(text, params)
+        Execution { frame: Some(&self.frame), ..self.scope.execution(text, params) }
     }
 
     fn schema(&self) -> Arc<dyn Schema> {

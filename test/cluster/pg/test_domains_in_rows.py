@@ -1,0 +1,35 @@
+"""A value that becomes the row of a table must satisfy the domains of its columns."""
+
+import itertools
+
+from pg.comparison import assert_same, execute_in_both
+
+SCHEMA = """CREATE DOMAIN positive AS int CHECK (VALUE > 0);
+CREATE DOMAIN required AS text NOT NULL;
+CREATE TABLE part (id int PRIMARY KEY, count positive, label required);
+INSERT INTO part VALUES (1, 1, 'a')"""
+OBJECTS = ['{"count": 2, "label": "b"}', '{"count": 0, "label": "b"}', '{"count": 2}', '{"label": null}']
+QUERIES = [
+    "SELECT {ty}_populate_record(NULL::part, '{object}')",
+    "SELECT ({ty}_populate_record(NULL::part, '{object}')).id",
+    "SELECT * FROM {ty}_populate_record(NULL::part, '{object}')",
+    "SELECT id FROM {ty}_populate_recordset(NULL::part, '[{object}]')",
+    "SELECT * FROM {ty}_populate_recordset(NULL::part, '[{object}]') WITH ORDINALITY",
+    "SELECT {ty}_populate_recordset(NULL::part, '[{object}]')",
+    "SELECT {ty}_populate_record(p, '{object}') FROM part p",
+    "SELECT r.* FROM part p, {ty}_populate_record(p.*, '{object}') r",
+]
+
+
+def test_rows_from_json(pair):
+    execute_in_both(pair, SCHEMA)
+    cases = itertools.product(QUERIES, ["json", "jsonb"], OBJECTS)
+    assert_same(pair, [query.format(ty=ty, object=it) for query, ty, it in cases])
+
+
+def test_casts_to_rows(pair):
+    execute_in_both(pair, SCHEMA)
+    rows = ["ROW(1, 1, 'a')", "ROW(1, 0, 'a')", "ROW(1, 1, NULL)", "'(1,1,a)'", "'(1,0,a)'", "'(1,1,)'::text", "NULL"]
+    assert_same(pair, [f"SELECT {row}::part" for row in rows])
+    assert_same(pair, [f"SELECT ARRAY[{row}]::part[]" for row in rows[3:]])
+    assert_same(pair, ["SELECT p::part FROM (VALUES (2)) v (id) LEFT JOIN part p USING (id)"])

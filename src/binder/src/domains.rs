@@ -104,8 +104,22 @@ impl Binder<'_> {
         Ok(Expr::new(operation, [value, Expr::new(Operation::Case, branches, row.clone())], ty))
     }
 
+    /// The domains that a cast to a row must check. A field that has its domain already is not checked again, and may
+    /// well be NULL after an outer join. A column of a subquery may be such a field.
+    pub(crate) fn domains_to_check(&self, value: &Expr, written: &DataType, target: &Type) -> Result<FieldDomains> {
+        let mut domains = if value.ty == *target { FieldDomains::new() } else { self.field_domains(written)? };
+        let is_stored = |id| self.table_uses.iter().any(|used| used.columns.contains(&id));
+        domains.retain(|at, domain| match value.operands.get(*at).filter(|_| value.operation == Operation::Record) {
+            Some(Expr { operation: Operation::Column(id), .. }) => {
+                is_stored(*id) && self.domain_of_column(*id).as_ref() != Some(&domain.name)
+            }
+            _ => true,
+        });
+        Ok(domains)
+    }
+
     /// Empty unless the type is the row of a table, or an array of such rows.
-    pub(crate) fn field_domains(&self, ty: &DataType) -> Result<FieldDomains> {
+    fn field_domains(&self, ty: &DataType) -> Result<FieldDomains> {
         let table = user_type_name(dimensions_and_element(ty).1).and_then(|name| self.catalog.table(&[name]));
         let Some(table) = table else { return Ok(FieldDomains::new()) };
         self.domains_named(table.columns.iter().map(|column| self.catalog.column_domain(&table, &column.name)))
@@ -121,13 +135,12 @@ impl Binder<'_> {
         if !populates_records(&entry.signature.name) {
             return Ok(FieldDomains::new());
         }
-        if let FunctionArgExpr::Expr(written) = written
-            && let ast::Expr::Cast { data_type, .. } = without_parentheses(written)
-        {
-            return self.field_domains(data_type);
-        }
-        if !matches!(written, FunctionArgExpr::QualifiedWildcard(_) | FunctionArgExpr::Expr(ast::Expr::Identifier(_))) {
-            return Ok(FieldDomains::new());
+        if let FunctionArgExpr::Expr(written) = written {
+            match without_parentheses(written) {
+                ast::Expr::Cast { data_type, .. } => return self.field_domains(data_type),
+                ast::Expr::Identifier(_) | ast::Expr::QualifiedWildcard(..) => {}
+                _ => return Ok(FieldDomains::new()),
+            }
         }
         // The whole row of a table, which is within a CASE on the nullable side of a join.
         let fields = match (&base.operation, &base.operands[..]) {

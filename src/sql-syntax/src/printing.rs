@@ -19,27 +19,26 @@ pub fn to_sql(mut tree: impl walk::Tree + Display) -> Result<String> {
     walk::change(&mut tree, &mut clauses)?;
     walk::change(&mut tree, &mut Printer)?;
     walk::change(&mut tree, &mut NameEscaper)?;
-    let mut bounds = ExcludingBounds(Vec::new());
+    let mut bounds = ExcludingBounds { is_found: false };
     walk::change(&mut tree, &mut bounds)?;
     let move_out = |text: String, clauses: &String| {
         model::budget::checkpoint();
         text.replacen(&format!(" ORDER BY \0{clauses}\0)"), &format!(") {clauses}"), 1)
     };
-    let end_frame = |text: String, bound: &String| {
-        model::budget::checkpoint();
-        text.replacen(&format!("{bound}\0 FOLLOWING"), bound, 1)
-    };
-    Ok(bounds.0.iter().rev().fold(clauses.0.iter().fold(tree.to_string(), move_out), end_frame))
+    let text = clauses.0.iter().fold(tree.to_string(), move_out);
+    Ok(if bounds.is_found { text.replace("\0 FOLLOWING", "") } else { text })
 }
 
 /// The end of a frame with its EXCLUDE is first printed as an offset that ends in a NUL.
-struct ExcludingBounds(Vec<String>);
+struct ExcludingBounds {
+    is_found: bool,
+}
 
 impl RewritingVisitor for ExcludingBounds {
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
         if let Some(text) = ExcludingBound::of(expr).map(|bound| bound.to_string()) {
             *expr = Expr::Identifier(Ident::new(format!("{text}\0")));
-            self.0.push(text);
+            self.is_found = true;
         }
         Ok(())
     }

@@ -11,7 +11,8 @@ FUNCTIONS = """CREATE TABLE entry (id int PRIMARY KEY, note text);
 CREATE FUNCTION stack() RETURNS text LANGUAGE plpgsql AS $$ DECLARE s text; BEGIN
     GET DIAGNOSTICS s = PG_CONTEXT; RETURN s; END $$;
 CREATE FUNCTION fail(n int, VARIADIC t varchar[] DEFAULT '{}') RETURNS int LANGUAGE plpgsql AS $$ BEGIN
-    RAISE 'failed'; END $$"""
+    RAISE 'failed'; END $$;
+CREATE FUNCTION in_sql() RETURNS int LANGUAGE sql AS 'DELETE FROM entry; SELECT fail(1)'"""
 # Each calls `fail` in another kind of statement.
 STATEMENTS = [
     "n := fail(1)",
@@ -31,6 +32,8 @@ STATEMENTS = [
     "RAISE NOTICE '%', fail(1)",
     "RETURN NEXT fail(1)",
     "RETURN QUERY SELECT fail(1)",
+    "DECLARE\n m int := fail(1);\n BEGIN END",
+    "PERFORM in_sql()",
     "BEGIN\n PERFORM fail(1);\n EXCEPTION WHEN OTHERS THEN\n RAISE; END",
 ]
 

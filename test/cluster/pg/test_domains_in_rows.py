@@ -31,5 +31,11 @@ def test_casts_to_rows(pair):
     execute_in_both(pair, SCHEMA)
     rows = ["ROW(1, 1, 'a')", "ROW(1, 0, 'a')", "ROW(1, 1, NULL)", "'(1,1,a)'", "'(1,0,a)'", "'(1,1,)'::text", "NULL"]
     assert_same(pair, [f"SELECT {row}::part" for row in rows])
-    assert_same(pair, [f"SELECT ARRAY[{row}]::part[]" for row in rows[3:]])
-    assert_same(pair, ["SELECT p::part FROM (VALUES (2)) v (id) LEFT JOIN part p USING (id)"])
+    assert_same(pair, [f"SELECT ARRAY[{row}]::text[]::part[]" for row in rows[3:]])
+
+
+def test_fields_that_have_their_domains_are_not_checked_again(pair):
+    execute_in_both(pair, SCHEMA)
+    rows = ["p", "ROW(p.*)", "ROW(p.id, p.count, p.label)"]
+    cases = itertools.product(rows, ["part", "(SELECT * FROM part)"])
+    assert_same(pair, [f"SELECT {row}::part FROM (VALUES (1)) v LEFT JOIN {rows} p ON false" for row, rows in cases])

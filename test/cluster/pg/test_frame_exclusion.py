@@ -74,7 +74,7 @@ def test_other_windows_and_offsets(pair):
 def test_views_and_routines_keep_the_clause(pair):
     others = "sum(id) OVER (ORDER BY points GROUPS BETWEEN 1 PRECEDING AND {} FOLLOWING EXCLUDE TIES)"
     script = f"""{TABLE};
-CREATE VIEW near AS SELECT id, {others.format(1)} AS a, count(*) OVER w AS b FROM score
+CREATE VIEW near AS SELECT id, {others.format(11)} AS c, {others.format(1)} AS a, count(*) OVER w AS b FROM score
     WINDOW w AS (ORDER BY points RANGE UNBOUNDED PRECEDING EXCLUDE GROUP);
 CREATE FUNCTION in_sql(n int) RETURNS SETOF bigint LANGUAGE sql AS 'SELECT {others.format(2)} + n FROM score';
 CREATE FUNCTION in_plpgsql(n int) RETURNS SETOF bigint LANGUAGE plpgsql

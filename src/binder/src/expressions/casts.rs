@@ -93,9 +93,8 @@ pub fn written_type(ty: &Type) -> Option<DataType> {
 }
 
 impl<'a> Binder<'a> {
-    pub(super) fn cast(&mut self, operand: &'a ast::Expr, target: &DataType) -> Result<Expr> {
-        let field_domains = self.field_domains(target)?;
-        let (operand, (target, domain)) = (without_parentheses(operand), self.type_or_domain(target)?);
+    pub(super) fn cast(&mut self, operand: &'a ast::Expr, written: &DataType) -> Result<Expr> {
+        let (operand, (target, domain)) = (without_parentheses(operand), self.type_or_domain(written)?);
         if let Some(domain) = &domain {
             self.give_domain_to_parameters(operand, domain)?;
         }
@@ -109,6 +108,7 @@ impl<'a> Binder<'a> {
             }
             _ => self.expr(operand)?,
         };
+        let field_domains = self.domains_to_check(&bound, written, &target)?;
         let bound = self.made_castable_in_catalog(bound, &target)?;
         let result =
             self.coerce(bound, &target, CastContext::Explicit).and_then(|it| self.constrained(it, domain.as_deref()));

@@ -211,7 +211,7 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         if sql_syntax::frame_exclusion::ExcludingBound::of(expr).is_some() {
             let error = Error::new(Code::Unsupported, "EXCLUDE in the frame of a window is not supported");
-            return Err(error.with_hint("use the PostgreSQL port"));
+            return Err(error.with_hint("use the PostgreSQL port, and in a view no cast to the row type of a table"));
         }
         self.call = FunctionCall::take_from(expr);
         self.array = array_query::take_array_subquery(expr);

@@ -187,13 +187,15 @@ pub struct Step {
 #[derive(Clone, Copy, Debug)]
 pub struct Place {
     pub line: u64,
+    /// Its position among the steps around it, from 1.
+    pub number: usize,
     /// PostgreSQL's name for the kind of statement.
     pub statement: &'static str,
 }
 
 impl Place {
     pub const BLOCK: &str = "statement block";
-    pub const START: Self = Self { line: 1, statement: Self::BLOCK };
+    pub const START: Self = Self { line: 1, number: 1, statement: Self::BLOCK };
 }
 
 #[derive(Debug)]

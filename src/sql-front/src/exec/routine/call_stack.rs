@@ -11,56 +11,52 @@
 //! PostgreSQL also quotes the statement between two calls. That would show a part of a body to a caller who may not
 //! read it.
 
-use crate::body::{Body, Place};
+use crate::body::Place;
 use model::routine::{Language, Parameter, Routine};
 use postgres::types::Type;
+use sql_cluster::Schema;
 
 #[derive(Clone, Copy)]
 pub(crate) struct CallFrame<'a> {
     pub routine: &'a Routine,
-    pub body: &'a Body,
     /// The statement that is running.
     pub place: Place,
     pub caller: Option<&'a CallFrame<'a>>,
 }
 
-#[derive(Clone, Copy)]
-pub(super) enum Wording {
-    Own,
-    Postgres,
-}
-
-fn type_name(input: &Parameter) -> String {
-    input.own_type_name().map_or_else(|| Type::of_column(input.ty).0.to_string(), str::to_owned)
+/// Leaves out the schema of a stored name if the search path has it.
+fn shown<'n>(name: &'n str, schema: &dyn Schema) -> &'n str {
+    let (namespace, bare) = schema.split_name(name);
+    if schema.search_path().existing().any(|it| it == namespace) { bare } else { name }
 }
 
 impl CallFrame<'_> {
     /// Describes this call alone.
-    pub(super) fn describe(&self, wording: Wording) -> String {
-        let (name, Place { line, statement }) = (self.routine.sql_name(), self.place);
-        let function = match (wording, name) {
-            (Wording::Own, "") => return format!("block line {line}"),
-            (Wording::Own, _) => return format!("{} {name} line {line}", self.routine.kind),
-            (Wording::Postgres, "") => "inline_code_block".to_owned(),
-            (Wording::Postgres, _) if self.routine.language == Language::Sql => {
-                let earlier = self.body.block.steps.iter().take_while(|step| step.place.line < line).count();
-                return format!("SQL function \"{name}\" statement {}", earlier + 1);
-            }
-            (Wording::Postgres, _) => {
-                format!("{name}({})", self.routine.inputs().map(type_name).collect::<Vec<_>>().join(","))
-            }
+    pub(super) fn describe(&self, schema: &dyn Schema) -> String {
+        let (name, Place { line, number, statement }) = (self.routine.sql_name(), self.place);
+        let type_name = |input: &Parameter| match input.own_type_name() {
+            Some(own) => shown(own, schema).to_owned(),
+            None => Type::of_column(input.ty).0.to_string(),
         };
-        match statement {
-            Place::BLOCK => {
-                format!("PL/pgSQL function {function} line {line} during statement block local variable initialization")
+        let function = match (schema.client_session(), name) {
+            (None, "") => return format!("block line {line}"),
+            (None, _) => return format!("{} {name} line {line}", self.routine.kind),
+            (_, "") => "inline_code_block".to_owned(),
+            _ if self.routine.language == Language::Sql => {
+                return format!("SQL function \"{}\" statement {number}", schema.split_name(name).1);
             }
-            _ => format!("PL/pgSQL function {function} line {line} at {statement}"),
-        }
+            _ => format!("{}({})", shown(name, schema), Vec::from_iter(self.routine.inputs().map(type_name)).join(",")),
+        };
+        let (word, action) = match statement {
+            Place::BLOCK => ("during", "statement block local variable initialization"),
+            _ => ("at", statement),
+        };
+        format!("PL/pgSQL function {function} line {line} {word} {action}")
     }
 
     /// Describes this call and those around it, one in a line.
-    pub(super) fn describe_stack(&self, wording: Wording) -> String {
+    pub(super) fn describe_stack(&self, schema: &dyn Schema) -> String {
         let frames = std::iter::successors(Some(self), |frame| frame.caller);
-        frames.map(|frame| frame.describe(wording)).collect::<Vec<_>>().join("\n")
+        frames.map(|frame| frame.describe(schema)).collect::<Vec<_>>().join("\n")
     }
 }

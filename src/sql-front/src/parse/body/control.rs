@@ -111,7 +111,8 @@ impl BodyParser<'_> {
             if !self.take("null") {
                 let named = self.name_by_first_words();
                 let action = self.statement()?;
-                steps.push(Step { place: Place { line, statement: name_of(&action).unwrap_or(named) }, action });
+                let place = Place { line, number: steps.len() + 1, statement: name_of(&action).unwrap_or(named) };
+                steps.push(Step { place, action });
             }
             self.end_statement()?;
         }
@@ -200,7 +201,7 @@ impl BodyParser<'_> {
     /// Parses CASE as a block that assigns the operand, if there is one, and then tests the branches in turn.
     fn case_statement(&mut self) -> Result<Action> {
         let (line, outer) = (self.position().map_or(1, |position| position.line), self.scope);
-        let place = Place { line, statement: "CASE" };
+        let place = Place { line, statement: "CASE", ..Place::START };
         self.require("case")?;
         self.scope = self.names.begin_block(outer, "");
         let (label, mut steps, mut branches) = (self.scope, Vec::new(), Branches::new());

@@ -49,6 +49,8 @@ fn start_of_bound(tokens: &[TokenWithSpan]) -> Option<usize> {
         match token.token {
             Token::RParen => depth += 1,
             Token::LParen => depth = depth.checked_sub(1)?,
+            // A bound has at least two tokens, and its offset may be a variable with such a name.
+            _ if at + 2 >= tokens.len() => {}
             _ if depth == 0 && UNITS.iter().chain(&["and"]).any(|it| word_is(Some(token), it)) => return Some(at + 1),
             _ => {}
         }
@@ -59,7 +61,7 @@ fn start_of_bound(tokens: &[TokenWithSpan]) -> Option<usize> {
 /// Replaces the end of the frame that `tokens` end with. Returns None, without a change, if they end with no frame.
 fn mark_end(tokens: &mut Vec<TokenWithSpan>, exclusion: Exclusion, exclude: &TokenWithSpan) -> Option<()> {
     let added = |token| TokenWithSpan::new(token, exclude.span);
-    let start = start_of_bound(tokens).filter(|start| start + 2 <= tokens.len())?;
+    let start = start_of_bound(tokens)?;
     let (mut offset, mut words) = (Vec::new(), "CURRENT ROW".to_owned());
     if word_is(tokens.get(start - 1), "and") {
         offset = tokens.split_off(start);

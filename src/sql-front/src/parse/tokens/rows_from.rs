@@ -19,6 +19,7 @@ pub(crate) fn lists_to_calls(text: &str, tokens: &mut Vec<TokenWithSpan>) -> Res
         word_is(tokens.get(*at), "rows")
             && word_is(tokens.get(at + 1), "from")
             && has_token(at + 2, Token::LParen)
+            && !word_is(tokens.get(at.wrapping_sub(2)), "distinct")
             && (has_token(at - 1, Token::Comma)
                 || ["from", "join", "lateral", "using"].iter().any(|word| word_is(tokens.get(at - 1), word)))
     };

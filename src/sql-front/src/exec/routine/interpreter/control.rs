@@ -2,7 +2,7 @@
 
 use super::{Flow, Interpreter};
 use crate::body::datum::{Datum, Scalar};
-use crate::body::{Action, Block, Expression, Jump, Step, Target};
+use crate::body::{Action, Block, Expression, Jump, Place, Step, Target};
 use crate::exec::routine::scope::TransactionEnd;
 use crate::expand::variables::Expected;
 use crate::routine::compiled::StoredType;
@@ -27,7 +27,12 @@ impl Interpreter<'_> {
             let target = Target::whole(variable);
             self.store(variable, compiled.types[variable].null())?;
             match (&compiled.body.variables[variable].initial, &compiled.types[variable]) {
-                (Some(initial), _) => self.assign_value_of(&target, initial).await?,
+                (Some(initial), _) => {
+                    // The first token is a generated SELECT.
+                    let line = initial.tokens.get(1).map_or(1, |token| token.span.start.line);
+                    self.frame.place = Place { line, ..Place::START };
+                    self.assign_value_of(&target, initial).await?;
+                }
                 // A domain may refuse NULL.
                 (None, StoredType::Scalar(declared)) if declared.domain.is_some() => {
                     self.assign(&target, Datum::Scalar(Scalar::literal(Value::Null)))?;

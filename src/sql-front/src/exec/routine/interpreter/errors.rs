@@ -5,7 +5,7 @@ use super::{Flow, Interpreter};
 use crate::body::datum::{Datum, Scalar};
 use crate::body::raise::{Raise, raised_message};
 use crate::body::{Diagnostic, Expression, Handlers, Place, Step, Target};
-use crate::exec::routine::call_stack::{CallFrame, Wording};
+use crate::exec::routine::call_stack::CallFrame;
 use crate::exec::routine::scope::is_catchable;
 use crate::routine::values::output_text;
 use light::value::heap_bytes;
@@ -82,13 +82,9 @@ impl Interpreter<'_> {
         Err(error)
     }
 
-    fn wording(&self) -> Wording {
-        if self.has_session { Wording::Postgres } else { Wording::Own }
-    }
-
     /// Adds this call to the stack of calls in an error's context.
     pub(super) fn with_context(&self, error: Error) -> Error {
-        let context = context_with(&error, self.frame.describe(self.wording()));
+        let context = context_with(&error, self.frame.describe(&*self.schema()));
         error.with_context(context)
     }
 
@@ -148,7 +144,7 @@ impl Interpreter<'_> {
         let details = || -> Result<ErrorDetails> { Ok(error()?.details.as_deref().cloned().unwrap_or_default()) };
         let text = match item {
             Diagnostic::RowCount => return Ok(Scalar::new(Value::Integer(self.row_count as i64), ColumnType::BigInt)),
-            Diagnostic::Context => Some(self.frame.describe_stack(self.wording())),
+            Diagnostic::Context => Some(self.frame.describe_stack(&*self.schema())),
             Diagnostic::Sqlstate => Some(error()?.sqlstate().to_owned()),
             Diagnostic::Message => Some(self.message_of(error()?)),
             Diagnostic::Detail => details()?.detail,
@@ -159,7 +155,7 @@ impl Interpreter<'_> {
             }
             Diagnostic::ErrorContext => {
                 let failed = CallFrame { place: handled()?.place, ..self.frame };
-                Some(context_with(error()?, failed.describe_stack(self.wording())))
+                Some(context_with(error()?, failed.describe_stack(&*self.schema())))
             }
             Diagnostic::Schema | Diagnostic::Table => details()?.table.map(|table| {
                 let (schema, name) = self.schema().split_name(&table);

@@ -14,7 +14,7 @@
 //! | `record_types` | the types that a RECORD takes from a statement |
 //! | `signature_types` | domains and the catalog's types in results and variables |
 //! | `errors` | RAISE, handlers and diagnostics |
-//! | `results` | the rows that the routine returns |
+//! | `results`, `void_results` | the rows that the routine returns |
 //! | `triggers` | the variables and the transition tables of a trigger |
 //! | `memory` | the limits on what a call holds |
 
@@ -37,6 +37,7 @@ mod signature_types;
 mod statements;
 mod trees;
 mod triggers;
+mod void_results;
 mod writes;
 
 pub(super) use cache::ExpressionCache;
@@ -157,12 +158,7 @@ impl<'a> Interpreter<'a> {
             cache,
             row_count: 0,
             changed: 0,
-            frame: CallFrame {
-                routine: &procedure.routine,
-                body: &compiled.body,
-                place: Place::START,
-                caller: scope.frame,
-            },
+            frame: CallFrame { routine: &procedure.routine, place: Place::START, caller: scope.frame },
             now_us,
             has_session,
             rules,

@@ -3,27 +3,21 @@
 use super::Interpreter;
 use super::assignments::record_of_datum;
 use super::memory::row_bytes;
+use crate::body::Expression;
 use crate::body::datum::{ANY_CHAR, Datum, Record, Scalar, plain_type, unconstrained_type};
-use crate::body::{Body, Expression};
-use crate::expand::calls::functions_named;
 use crate::expand::variables::Expected;
 use crate::plain_numeric::{PADDED_SCALE, PLAIN_NUMERIC};
 use crate::routine::column_count_error;
 use crate::routine::compiled::StoredType;
 use crate::routine::operands::{argument_of, as_operand};
 use crate::routine::values::{as_column, read_row};
-use crate::statement::Statement;
 use model::msgpack::{Reader, write_array_len};
 use model::routine::{Language, Returns, Routine, RoutineKind};
 use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Result, Value, precision, sqlstate};
-use scalar::table::Pattern;
-use scalar::{Base, builtins};
-use sql_cluster::Schema;
 use sql_cluster::result::{ResultColumns, RowSet, StatementResult};
-use sql_syntax::call::expression_of;
 use sql_syntax::fold_case;
-use sqlparser::ast::{Expr, Function};
+use sqlparser::ast::Expr;
 use std::borrow::Cow;
 
 /// The result so far. A function's rows are values, and a procedure's are encoded for its client.
@@ -51,25 +45,6 @@ fn keeps_modifiers(function: &Routine) -> bool {
         Returns::Record { .. } => function.outputs().next().is_none(),
         _ => false,
     }
-}
-
-/// The call in a body that is only `SELECT f(...)`.
-fn only_call(body: &Body) -> Option<&Function> {
-    let sql = body.statements().next().filter(|_| body.block.steps.len() == 1)?;
-    let Statement::Query(query) = &*sql.tree else { return None };
-    if let Expr::Function(call) = expression_of(query)? { Some(call) } else { None }
-}
-
-fn gives_empty_value(call: &Function, schema: &dyn Schema) -> bool {
-    if let Some(called) = functions_named(&call.name, schema) {
-        return called.functions.iter().all(|it| it.returns == Returns::Nothing && it.language != Language::Sql);
-    }
-    let name = call.name.0.last().and_then(|part| part.as_ident()).map(|name| fold_case(name).text);
-    name.is_some_and(|name| {
-        builtins()
-            .by_name(&name)
-            .any(|entry| matches!(&entry.signature.result, Pattern::Exact(ty) if ty.base() == Base::VOID))
-    })
 }
 
 impl Interpreter<'_> {
@@ -138,7 +113,7 @@ impl Interpreter<'_> {
         }
         // A typed tree takes no row for NULL, which differs from a row of NULLs.
         let has_null_rows = self.result.is_operand && self.expected_result() == Expected::Record;
-        if self.routine.language == Language::Sql && has_null_rows || self.is_void_null() {
+        if self.routine.language == Language::Sql && has_null_rows || self.result.is_operand && self.is_void_null() {
             return Ok(());
         }
         if self.result.types.is_empty() || self.routine.language == Language::Sql {
@@ -149,18 +124,6 @@ impl Interpreter<'_> {
         }
         let returned = self.take_returned()?;
         if has_null_rows && returned.is_null() { Ok(()) } else { self.add_returned(returned) }
-    }
-
-    /// Whether this is an SQL function that returns `void`, and for which PostgreSQL gives NULL. It gives an empty value
-    /// only if it inlines the function, and the call in its body gives one.
-    fn is_void_null(&self) -> bool {
-        let routine = self.routine;
-        if routine.language != Language::Sql || routine.returns != Returns::Nothing || !self.result.is_operand {
-            return false;
-        }
-        let schema = self.schema();
-        let inlined = only_call(&self.compiled.body).filter(|_| !routine.as_owner && routine.settings.is_empty());
-        schema.uses_binder() && !inlined.is_some_and(|call| gives_empty_value(call, &*schema))
     }
 
     /// The value after RETURN.

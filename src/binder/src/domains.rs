@@ -11,7 +11,7 @@ use crate::Binder;
 use crate::expressions::without_parentheses;
 use crate::overloads::syntax_call;
 use model::{Result, Value};
-use scalar::{ColumnId, Expr, Field, Operation, Type};
+use scalar::{Expr, Field, Operation, Type};
 use sql_syntax::json_rows::populates_records;
 use sql_syntax::types::{dimensions_and_element, user_type_name};
 use sqlparser::ast::{self, DataType, FunctionArg, FunctionArgExpr};
@@ -105,13 +105,16 @@ impl Binder<'_> {
     }
 
     /// The domains that a cast to a row must check. A field that has its domain already is not checked again, and may
-    /// well be NULL after an outer join. A column of a subquery may be such a field.
+    /// well be NULL after an outer join.
     pub(crate) fn domains_to_check(&self, value: &Expr, written: &DataType, target: &Type) -> Result<FieldDomains> {
-        let mut domains = if value.ty == *target { FieldDomains::new() } else { self.field_domains(written)? };
-        let is_stored = |id| self.table_uses.iter().any(|used| used.columns.contains(&id));
+        let mut domains = if value.ty == *target && value.operation != Operation::Record {
+            FieldDomains::new()
+        } else {
+            self.field_domains(written)?
+        };
         domains.retain(|at, domain| match value.operands.get(*at).filter(|_| value.operation == Operation::Record) {
             Some(Expr { operation: Operation::Column(id), .. }) => {
-                is_stored(*id) && self.domain_of_column(*id).as_ref() != Some(&domain.name)
+                self.domain_of_column(*id).is_none_or(|own| own.name != domain.name)
             }
             _ => true,
         });
@@ -149,17 +152,9 @@ impl Binder<'_> {
             _ => &[],
         };
         self.domains_named(fields.iter().map(|field| match field.operation {
-            Operation::Column(id) => self.domain_of_column(id),
+            Operation::Column(id) => self.domain_of_column(id).map(|domain| domain.name),
             _ => None,
         }))
-    }
-
-    /// The name of the domain of a table's column.
-    pub(crate) fn domain_of_column(&self, id: ColumnId) -> Option<String> {
-        self.table_uses.iter().find_map(|used| {
-            let (table, position) = (&used.needs.table, used.columns.iter().position(|it| *it == id)?);
-            self.catalog.column_domain(table, &table.columns.get(position)?.name)
-        })
     }
 
     fn domains_named(&self, names: impl Iterator<Item = Option<String>>) -> Result<FieldDomains> {

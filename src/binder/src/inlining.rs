@@ -9,7 +9,6 @@
 use crate::Binder;
 use crate::coercion::can_coerce;
 use crate::errors::unsupported;
-use crate::queries::Lockable;
 use crate::relation::{Computed, Output, Query, Relation, Step, Subquery, SubqueryKind};
 use crate::scope::{Clause, Reference};
 use model::{Code, Result, Value};
@@ -130,8 +129,7 @@ impl Binder<'_> {
         let read: BTreeSet<ColumnId> = parts().flat_map(Expr::nodes).filter_map(column_of).collect();
         let outer: Vec<Expr> = read.difference(&inner).map(|id| self.column(*id)).collect();
         let (ty, relation) = (value.ty.clone(), Relation::OneRow.then(Step::Compute(arguments)));
-        let query =
-            Query { relation, outputs: vec![Output { name: String::new(), value }], lockable: Lockable::default() };
+        let query = Query::new(relation, vec![Output { name: String::new(), value }]);
         let columns = vec![self.new_column(ty.clone())];
         self.subqueries.push(Subquery { kind: SubqueryKind::Scalar, query, columns });
         Ok(Expr::new(Operation::Subquery(self.subqueries.len() - 1), outer, ty))

@@ -12,11 +12,12 @@
 //! | `overloads`, `coercion` | choose among overloads; find casts and common types |
 //! | `inlining` | binds the query of a user's function in the place of its call |
 //! | `qualification` | writes out the names of a view's query |
-//! | `domains` | writes out the constraints of a domain |
+//! | `domains`, `declared_domains` | write out the constraints of a domain; tell which values have one |
 //! | `scope` | the names that each level of a query can see |
 //! | `relation`, `explain` | the typed tree of a query, and its text for tests |
 
 mod coercion;
+mod declared_domains;
 mod domains;
 mod errors;
 mod explain;
@@ -73,6 +74,10 @@ pub trait Catalog {
     fn domain(&self, _name: &str) -> Result<Option<Arc<Domain>>> {
         Ok(None)
     }
+    /// False saves the search for the domains of columns.
+    fn has_domains(&self) -> bool {
+        true
+    }
     /// The stored name of the enum or the domain that a name without a schema means.
     fn type_in_search_path(&self, _name: &str) -> Option<String> {
         None
@@ -122,6 +127,7 @@ pub struct TableDescription {
 pub struct Binder<'a> {
     catalog: &'a dyn Catalog,
     style: &'a Style,
+    has_domains: bool,
     parameters: Vec<Type>,
     are_parameters_literals: bool,
     /// The parameters whose first use is a cast to a domain, or to an array of one.
@@ -164,6 +170,7 @@ impl<'a> Binder<'a> {
         Self {
             catalog,
             style,
+            has_domains: catalog.has_domains(),
             parameters,
             are_parameters_literals: false,
             domain_parameters: BTreeMap::new(),
@@ -228,7 +235,7 @@ impl<'a> Binder<'a> {
     }
 
     fn new_column(&mut self, ty: Type) -> ColumnId {
-        self.columns.push(relation::Column { ty, is_used: false, is_hidden: false });
+        self.columns.push(relation::Column { ty, is_used: false, is_hidden: false, domain: None });
         ColumnId(self.columns.len() - 1)
     }
 

@@ -9,6 +9,7 @@
 //! ```
 
 use crate::TableDescription;
+use crate::declared_domains::DeclaredDomain;
 use crate::privileges::TablePrivileges;
 use crate::queries::Lockable;
 use crate::writes::Write;
@@ -37,6 +38,7 @@ pub struct Column {
     pub is_used: bool,
     /// Whether `*` leaves it out.
     pub(crate) is_hidden: bool,
+    pub(crate) domain: Option<DeclaredDomain>,
 }
 
 #[derive(Debug)]
@@ -44,6 +46,8 @@ pub struct Query {
     pub relation: Relation,
     pub outputs: Vec<Output>,
     pub(crate) lockable: Lockable,
+    /// Those of the first outputs. The others have none.
+    pub(crate) domains: Vec<Option<DeclaredDomain>>,
 }
 
 #[derive(Debug)]
@@ -248,6 +252,10 @@ impl BoundQuery {
 }
 
 impl Query {
+    pub(crate) fn new(relation: Relation, outputs: Vec<Output>) -> Self {
+        Self { relation, outputs, lockable: Lockable::default(), domains: Vec::new() }
+    }
+
     pub fn is_write(&self) -> bool {
         matches!(self.relation, Relation::Step(_, Step::Write(_)))
     }

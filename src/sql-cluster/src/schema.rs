@@ -286,6 +286,9 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn domains(&self) -> Vec<Domain> {
         Vec::new()
     }
+    fn has_domains(&self) -> bool {
+        !self.domains().is_empty()
+    }
     /// A sequence by its exact name.
     fn sequence(&self, name: &str) -> Option<Sequence>;
     /// The names of all sequences.

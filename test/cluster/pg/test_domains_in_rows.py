@@ -1,4 +1,4 @@
-"""A value that becomes the row of a table must satisfy the domains of its columns."""
+"""A value that becomes the row of a table must satisfy the domains of its columns, and queries pass domains on."""
 
 import itertools
 
@@ -36,6 +36,39 @@ def test_casts_to_rows(pair):
 
 def test_fields_that_have_their_domains_are_not_checked_again(pair):
     execute_in_both(pair, SCHEMA)
-    rows = ["p", "ROW(p.*)", "ROW(p.id, p.count, p.label)"]
-    cases = itertools.product(rows, ["part", "(SELECT * FROM part)"])
+    rows = ["ROW(p.*)", "ROW(p.id, p.count, p.label)"]
+    cases = [("p", "part"), *itertools.product(rows, ["part", "(SELECT * FROM part)"])]
     assert_same(pair, [f"SELECT {row}::part FROM (VALUES (1)) v LEFT JOIN {rows} p ON false" for row, rows in cases])
+
+
+def test_columns_without_the_domain_are_checked(pair):
+    execute_in_both(pair, SCHEMA)
+    source = "(SELECT id, count - 1 AS count, label FROM part) p"
+    assert_same(pair, [f"SELECT {row}::part FROM {source}" for row in ["p", "ROW(p.*)"]])
+
+
+def test_pg_typeof_follows_a_domain(pair):
+    execute_in_both(pair, f"{SCHEMA};\nCREATE VIEW parts AS SELECT * FROM part")
+    values = [
+        "count",
+        "count + 0",
+        "count::int",
+        "2::positive",
+        "coalesce(count, 1::positive)",
+        "coalesce(count, 1)",
+        "CASE WHEN id = 1 THEN count ELSE 1::positive END",
+        "CASE id WHEN 1 THEN count WHEN 2 THEN count ELSE count END",
+        "CASE WHEN id = 1 THEN count END",
+        "(SELECT count FROM part)",
+        "ARRAY[count, count]",
+        "ARRAY[count, id]",
+    ]
+    queries = [
+        "SELECT pg_typeof({0}) FROM part",
+        "SELECT pg_typeof({0}) FROM parts",
+        "SELECT pg_typeof(v) FROM (SELECT * FROM (SELECT {0} AS v FROM part ORDER BY 1) a) b",
+        "WITH w (v) AS (SELECT {0} FROM part GROUP BY id) SELECT pg_typeof(v) FROM w",
+        "SELECT pg_typeof(v) FROM (SELECT {0} AS v FROM part UNION SELECT {0} FROM part) s",
+        "SELECT DISTINCT pg_typeof(v)::text FROM (SELECT {0} AS v FROM part UNION ALL SELECT NULL) s",
+    ]
+    assert_same(pair, [query.format(value) for query, value in itertools.product(queries, values)])

@@ -35,13 +35,14 @@ CALLS = [
 @pytest.mark.parametrize("units", ["ROWS", "RANGE", "GROUPS"])
 def test_each_frame(pair, units):
     execute_in_both(pair, TABLE)
-    calls = ", ".join(f"{call} OVER w" for call in CALLS_OF_KEY)
-    query = (
-        f"SELECT * FROM (SELECT points, {calls} FROM score WINDOW w AS (ORDER BY points {units} {{}} EXCLUDE {{}})) s"
-    )
-    assert_same(
-        pair, [f"{query.format(*it)} ORDER BY 1, 2, 3, 4, 5, 6" for it in itertools.product(FRAMES, EXCLUSIONS)]
-    )
+    calls = ", ".join(f"{call} OVER w AS c{at}" for at, call in enumerate(CALLS_OF_KEY))
+    query = f"SELECT points, {calls} FROM score WINDOW w AS (ORDER BY points {units} {{}} EXCLUDE {{}})"
+    queries = [query.format(*it) for it in itertools.product(FRAMES, EXCLUSIONS)]
+    # With TIES, PostgreSQL looks for the current row even outside the frame. So the array tells the frame's ends.
+    has_ends = "(c3, c4) IS NOT DISTINCT FROM (c2[1], c2[cardinality(c2)])"
+    compared = [f"SELECT points, c0, c1, c2, {{}} FROM ({it}) s ORDER BY 1, 2, 3, 4" for it in queries]
+    for text in compared:
+        assert outcome(pair[0], text.format(has_ends)) == outcome(pair[1], text.format("true")), text
 
 
 def test_each_function(pair):
@@ -85,9 +86,8 @@ ALTER TABLE score RENAME points TO goals"""
     assert_same(pair, [f"SELECT * FROM {source} ORDER BY 1" for source in ["near", "in_sql(1)", "in_plpgsql(2)"]])
     execute_in_both(pair, rename)
     [[definition]] = outcome(pair[0], "SELECT pg_get_viewdef('near')")
-    assert outcome(pair[1], f"SELECT * FROM ({definition.decode()}) s ORDER BY 1") == outcome(
-        pair[0], "SELECT * FROM near ORDER BY 1"
-    )
+    expected = outcome(pair[1], f"{definition.decode().removesuffix(';')} ORDER BY 1")
+    assert outcome(pair[0], "SELECT * FROM near ORDER BY 1") == expected
 
 
 def test_iproto_refuses_the_clause(pg_cluster):

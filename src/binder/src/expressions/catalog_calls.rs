@@ -1,7 +1,6 @@
 //! The calls and subscripts whose meaning depends on the catalog's types in a way that no signature can say.
 
 use super::literals::integer;
-use super::{argument_list, is_keyword, without_parentheses};
 use crate::Binder;
 use crate::coercion::{array_of_vector, vector_as_array};
 use crate::errors::{mismatch, unsupported};
@@ -9,11 +8,7 @@ use crate::overloads::{Arguments, resolve_function, syntax_call};
 use model::{Result, Value};
 use scalar::{Base, Expr, Field, Operation, Type, builtins};
 use sql_syntax::set_functions::{EXPAND_ARRAY, EXPANDED_FIELDS};
-use sql_syntax::types::{dimensions_and_element, user_type_name};
-use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, Subscript};
-
-/// The forms that return one of their arguments.
-const CHOICES: [&str; 3] = ["coalesce", "greatest", "least"];
+use sqlparser::ast::{self, Subscript};
 
 fn type_constant(ty: Base) -> Expr {
     Expr::constant(Value::Integer(ty.0.into()), Base::REGTYPE.into())
@@ -44,32 +39,11 @@ impl<'a> Binder<'a> {
     /// Binds `pg_typeof`. Its argument is not evaluated.
     pub(super) fn type_of(&mut self, written: &'a ast::Expr) -> Result<Expr> {
         let value = self.expr(written)?;
-        let domain = self.domain_of(written, &value)?;
-        Ok(type_constant(domain.map_or_else(|| value.ty.base(), |name| Base::of_user_type(&name))))
-    }
-
-    /// A value does not remember its domain. It shows in a cast, a table's column, and a choice among such values.
-    fn domain_of(&self, written: &ast::Expr, bound: &Expr) -> Result<Option<String>> {
-        Ok(match (without_parentheses(written), &bound.operation) {
-            (ast::Expr::Cast { data_type, .. }, _) if dimensions_and_element(data_type).0 == 0 => {
-                let domain = user_type_name(data_type).map_or(Ok(None), |name| self.catalog.domain(&name))?;
-                domain.map(|domain| domain.name.clone())
-            }
-            (ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_), Operation::Column(id)) => {
-                self.domain_of_column(*id)
-            }
-            (ast::Expr::Function(call), _) if CHOICES.iter().any(|name| is_keyword(&call.name, name)) => {
-                let domain = |(written, bound): (&FunctionArg, &Expr)| match written {
-                    FunctionArg::Unnamed(FunctionArgExpr::Expr(written)) => self.domain_of(written, bound),
-                    _ => Ok(None),
-                };
-                let mut all =
-                    argument_list(call)?.iter().zip(&bound.operands).map(domain).collect::<Result<Vec<_>>>()?;
-                all.dedup();
-                all.pop().flatten().filter(|_| all.is_empty())
-            }
-            _ => None,
-        })
+        let declared = self.domain_of(Some(written), &value)?.and_then(|domain| {
+            let ty = Base::of_user_type(&domain.name);
+            if domain.is_array { ty.array() } else { Some(ty) }
+        });
+        Ok(type_constant(declared.unwrap_or_else(|| value.ty.base())))
     }
 
     /// The functions of arrays that deal with subscripts.

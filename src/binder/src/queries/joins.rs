@@ -137,7 +137,7 @@ impl<'a> Binder<'a> {
         let outer = self.references_since(start).filter(|it| it.level < self.level_number() || is_other(it.id));
         let outer: BTreeSet<_> = outer.map(|reference| reference.id).collect();
         let outer: Vec<Expr> = outer.into_iter().map(|id| self.column(id)).collect();
-        let query = Query { relation, outputs: Vec::new(), lockable: Default::default() };
+        let query = Query::new(relation, Vec::new());
         self.subqueries.push(Subquery { kind: SubqueryKind::Exists, query, columns: Vec::new() });
         Expr::predicate(Operation::Subquery(self.subqueries.len() - 1), outer)
     }

@@ -102,6 +102,9 @@ impl<'a> Binder<'a> {
     /// Gives the rows of a source their columns.
     fn source(&mut self, source: Source, fields: Vec<Field>, name: Option<String>) -> Result<(Relation, FromItem)> {
         let columns = self.new_columns(fields.into_iter())?;
+        for (column, domain) in columns.iter().zip(self.domains_of_source(&source)) {
+            self.columns[column.id.0].domain = domain;
+        }
         Ok((Relation::Source(source, columns.iter().map(|column| column.id).collect()), FromItem::new(name, columns)))
     }
 

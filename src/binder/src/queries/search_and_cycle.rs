@@ -178,7 +178,7 @@ impl Binder<'_> {
             let added = self.added_outputs(clause, &outputs, earlier.next())?;
             outputs.extend(added);
         }
-        Ok(Query { relation, outputs, lockable: <_>::default() })
+        Ok(Query::new(relation, outputs))
     }
 
     /// `earlier` is the last column of the clause in the row that this one comes from.

@@ -4,6 +4,7 @@
 use super::order::{Tail, sort_key};
 use super::output_names::{output_name, refuse_literal_as_alias};
 use crate::Binder;
+use crate::declared_domains::DeclaredDomain;
 use crate::errors::{invalid, malformed, refuse_present, unsupported};
 use crate::expressions::{reads_any, without_parentheses};
 use crate::relation::{Computed, Output, Query, Relation, SortKey, Source, Step};
@@ -23,6 +24,7 @@ pub struct SelectItem<'a> {
 #[derive(Default)]
 pub struct Results<'a> {
     pub items: Vec<SelectItem<'a>>,
+    domains: Vec<Option<DeclaredDomain>>,
     order: Vec<SortKey>,
     distinct: Option<Vec<Expr>>,
     is_distinct_on: bool,
@@ -83,6 +85,7 @@ impl<'a> Binder<'a> {
             self.note(|notes| notes.add_labels(item, bound.iter().map(|it| it.output.name.clone())));
             results.items.extend(bound);
         }
+        results.domains = self.domains_of_items(&results.items)?;
         let filtered = from.filtered(self.clause_condition(Clause::Plain("WHERE"), select.selection.as_ref())?);
         self.note_aliases(select, &results.items, tail)?;
         let having = self.clause_condition(Clause::Having, select.having.as_ref())?;
@@ -100,6 +103,10 @@ impl<'a> Binder<'a> {
         let grouped = self.grouped(filtered, groups, having, &mut results)?;
         let windowed = grouped.then(Step::Window(std::mem::take(&mut self.level.windows)));
         Ok(self.finish(windowed.filtered(results.qualify.take()), results, limit))
+    }
+
+    fn domains_of_items(&self, items: &[SelectItem<'a>]) -> Result<Vec<Option<DeclaredDomain>>> {
+        items.iter().take_while(|_| self.has_domains).map(|it| self.domain_of(it.written, &it.output.value)).collect()
     }
 
     fn clause_condition(&mut self, clause: Clause, written: Option<&'a ast::Expr>) -> Result<Option<Expr>> {
@@ -154,6 +161,7 @@ impl<'a> Binder<'a> {
         self.level.items.push(item);
         self.level.clause = Clause::Plain("this ORDER BY");
         let mut results = Results { items: expanded(self.star(None)?), ..Results::default() };
+        results.domains = self.domains_of_items(&results.items)?;
         self.order_by(tail, &mut results)?;
         let limit = self.limit(tail)?;
         Ok(self.finish(relation, results, limit))
@@ -251,7 +259,7 @@ impl<'a> Binder<'a> {
 
     /// Keys become columns, so that an output which is a key has the value by which its row was sorted.
     fn finish(&mut self, mut relation: Relation, results: Results<'a>, limit: Step) -> Query {
-        let Results { items, mut order, mut distinct, is_distinct_on, .. } = results;
+        let Results { items, domains, mut order, mut distinct, is_distinct_on, .. } = results;
         // As in PostgreSQL, set-returning calls follow a sort that does not read them.
         let mut set_calls = std::mem::take(&mut self.level.set_calls);
         let has_ties = matches!(limit, Step::Limit { with_ties: true, .. });
@@ -287,6 +295,6 @@ impl<'a> Binder<'a> {
             });
         }
         let relation = expand(relation.then(Step::Sort(order)), set_calls).then(limit);
-        Query { relation, outputs, lockable: std::mem::take(&mut self.level.lockable) }
+        Query { relation, outputs, lockable: std::mem::take(&mut self.level.lockable), domains }
     }
 }

@@ -103,11 +103,7 @@ struct Returned {
 impl Target {
     fn write(self, input: Relation, old_row: Vec<ColumnId>, action: Action, returned: Returned) -> Query {
         let write = Write { table: self.table, old_row, returned_row: returned.row, xmax: returned.xmax, action };
-        Query {
-            relation: input.then(Step::Write(Box::new(write))),
-            outputs: returned.outputs,
-            lockable: <_>::default(),
-        }
+        Query::new(input.then(Step::Write(Box::new(write))), returned.outputs)
     }
 }
 

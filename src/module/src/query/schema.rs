@@ -294,6 +294,10 @@ impl Schema for CatalogSchema {
         self.state.schema.views.values().map(Shared::arc).collect()
     }
 
+    fn has_domains(&self) -> bool {
+        self.state.schema.domains().next().is_some()
+    }
+
     fn domains(&self) -> Vec<Domain> {
         self.state.schema.domains().cloned().collect()
     }

@@ -62,6 +62,10 @@ impl Catalog for SchemaCatalog<'_> {
         self.describe_domain(name)
     }
 
+    fn has_domains(&self) -> bool {
+        self.schema.has_domains()
+    }
+
     fn type_in_search_path(&self, name: &str) -> Option<String> {
         self.schema.search_path().find(name, |stored| self.schema.user_type(stored).is_some())
     }

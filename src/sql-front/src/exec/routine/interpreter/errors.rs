@@ -23,6 +23,10 @@ pub(super) struct HandledError {
     place: Place,
 }
 
+pub(super) fn has_context(error: &Error) -> bool {
+    error.details.as_ref().is_some_and(|details| details.context.is_some())
+}
+
 /// Adds lines to an error's context, which has those of the calls that it has ended.
 fn context_with(error: &Error, outer: String) -> String {
     match error.details.as_ref().and_then(|details| details.context.as_ref()) {

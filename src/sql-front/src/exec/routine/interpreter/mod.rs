@@ -212,7 +212,8 @@ impl<'a> Interpreter<'a> {
             self.schema().authorize(&compiled.needs_of_types)?;
         }
         match self.block(&compiled.body.block).await {
-            Err(error) if !self.is_basic() => Err(self.with_context(error)),
+            // A basic body fails as its script does, which calls no function.
+            Err(error) if !self.is_basic() || errors::has_context(&error) => Err(self.with_context(error)),
             ended => ended.map(drop),
         }
     }

@@ -25,6 +25,16 @@ fn plain_argument(argument: &FunctionArg) -> Option<&ast::Expr> {
     if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument { Some(value) } else { None }
 }
 
+/// A literal beside a domain has its base type, but one beside an array of it is such an array.
+fn common(values: &[(Option<DeclaredDomain>, &Expr)]) -> Option<DeclaredDomain> {
+    let first = values.iter().find_map(|(domain, _)| domain.as_ref())?;
+    let fits = |(domain, value): &(Option<DeclaredDomain>, &Expr)| match domain {
+        Some(domain) => domain == first,
+        None => first.is_array && value.as_constant().is_some(),
+    };
+    values.iter().all(fits).then(|| first.clone())
+}
+
 impl Binder<'_> {
     /// `written` is None for a column of `*`.
     pub(crate) fn domain_of(&self, written: Option<&ast::Expr>, bound: &Expr) -> Result<Option<DeclaredDomain>> {
@@ -63,9 +73,8 @@ impl Binder<'_> {
         &self,
         values: impl Iterator<Item = (Option<&'e ast::Expr>, &'e Expr)>,
     ) -> Result<Option<DeclaredDomain>> {
-        let mut all = values.map(|(written, bound)| self.domain_of(written, bound)).collect::<Result<Vec<_>>>()?;
-        all.dedup();
-        Ok(all.pop().flatten().filter(|_| all.is_empty()))
+        let all = values.map(|(written, bound)| Ok((self.domain_of(written, bound)?, bound)));
+        Ok(common(&all.collect::<Result<Vec<_>>>()?))
     }
 
     pub(crate) fn domain_of_column(&self, id: ColumnId) -> Option<DeclaredDomain> {
@@ -82,8 +91,9 @@ impl Binder<'_> {
                 _ => Vec::new(),
             },
             Source::SetOperation { operands, .. } => {
-                let pairs = operands[0].domains.iter().zip(&operands[1].domains);
-                pairs.map(|(left, right)| left.clone().filter(|_| left == right)).collect()
+                let [left, right] =
+                    operands.each_ref().map(|it| it.domains.iter().cloned().zip(it.outputs.iter().map(|it| &it.value)));
+                left.zip(right).map(|pair| common(&<[_; 2]>::from(pair))).collect()
             }
             Source::Values(_) | Source::WorkTable(_) => Vec::new(),
         }

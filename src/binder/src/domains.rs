@@ -19,7 +19,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The domains of the fields of a table's row, by their positions.
-pub(crate) type FieldDomains = BTreeMap<usize, Arc<Domain>>;
+pub(crate) type FieldDomains = BTreeMap<usize, FieldDomain>;
+
+pub(crate) struct FieldDomain {
+    domain: Arc<Domain>,
+    /// False if the value may have the domain already. It can then be NULL, as after an outer join, whatever the domain
+    /// says.
+    checks_null: bool,
+}
 
 #[derive(Debug)]
 pub struct Domain {
@@ -95,7 +102,14 @@ impl Binder<'_> {
         let mut checked = Vec::with_capacity(fields.len());
         for (at, field) in fields.iter().enumerate() {
             let field = Expr::new(Operation::Field(at), [subject(&row)], field.ty.clone());
-            checked.push(self.constrained(field, domains.get(&at).map(Arc::as_ref))?);
+            let value = self.constrained(field.clone(), domains.get(&at).map(|it| &*it.domain))?;
+            checked.push(match domains.get(&at) {
+                Some(FieldDomain { checks_null: false, .. }) => {
+                    let (is_null, ty) = (Expr::predicate(Operation::IsNull, [field.clone()]), field.ty.clone());
+                    Expr::new(Operation::Case, [is_null, field, value], ty)
+                }
+                _ => value,
+            });
         }
         let is_null = Expr::predicate(Operation::IsNull, [subject(&row)]);
         let branches = [is_null, subject(&row), Expr::new(Operation::Record, checked, row.clone())];
@@ -104,20 +118,14 @@ impl Binder<'_> {
         Ok(Expr::new(operation, [value, Expr::new(Operation::Case, branches, row.clone())], ty))
     }
 
-    /// The domains that a cast to a row must check. A field that has its domain already is not checked again, and may
-    /// well be NULL after an outer join.
-    pub(crate) fn domains_to_check(&self, value: &Expr, written: &DataType, target: &Type) -> Result<FieldDomains> {
-        let mut domains = if value.ty == *target && value.operation != Operation::Record {
-            FieldDomains::new()
-        } else {
-            self.field_domains(written)?
-        };
-        domains.retain(|at, domain| match value.operands.get(*at).filter(|_| value.operation == Operation::Record) {
-            Some(Expr { operation: Operation::Column(id), .. }) => {
-                self.domain_of_column(*id).is_none_or(|own| own.name != domain.name)
-            }
-            _ => true,
-        });
+    /// The domains that a cast to a row must check.
+    pub(crate) fn domains_to_check(&self, value: &Expr, written: &DataType) -> Result<FieldDomains> {
+        let mut domains = self.field_domains(written)?;
+        let is_read_from_text = !matches!(value.ty.element().unwrap_or(&value.ty), Type::Record(_));
+        for (at, field) in &mut domains {
+            let is_constant = value.operands.get(*at).is_some_and(|it| it.as_constant().is_some());
+            field.checks_null = is_read_from_text || value.operation == Operation::Record && is_constant;
+        }
         Ok(domains)
     }
 
@@ -140,7 +148,11 @@ impl Binder<'_> {
         }
         if let FunctionArgExpr::Expr(written) = written {
             match without_parentheses(written) {
-                ast::Expr::Cast { data_type, .. } => return self.field_domains(data_type),
+                ast::Expr::Cast { data_type, .. } => {
+                    let mut domains = self.field_domains(data_type)?;
+                    domains.values_mut().for_each(|it| it.checks_null = base.as_constant() == Some(&Value::Null));
+                    return Ok(domains);
+                }
                 ast::Expr::Identifier(_) | ast::Expr::QualifiedWildcard(..) => {}
                 _ => return Ok(FieldDomains::new()),
             }
@@ -160,7 +172,7 @@ impl Binder<'_> {
     fn domains_named(&self, names: impl Iterator<Item = Option<String>>) -> Result<FieldDomains> {
         let mut domains = FieldDomains::new();
         for (at, name) in names.enumerate().filter_map(|(at, name)| Some((at, name?))) {
-            domains.extend(self.catalog.domain(&name)?.map(|domain| (at, domain)));
+            domains.extend(self.catalog.domain(&name)?.map(|domain| (at, FieldDomain { domain, checks_null: false })));
         }
         Ok(domains)
     }

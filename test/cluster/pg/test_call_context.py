@@ -5,7 +5,7 @@ import re
 import psycopg
 import pytest
 
-from pg.comparison import execute_in_both, outcome
+from pg.comparison import assert_same, execute_in_both, outcome
 
 FUNCTIONS = """CREATE TABLE entry (id int PRIMARY KEY, note text);
 CREATE FUNCTION stack() RETURNS text LANGUAGE plpgsql AS $$ DECLARE s text; BEGIN
@@ -80,3 +80,13 @@ DO $$ BEGIN INSERT INTO entry VALUES (1); END $$"""
     for value in ["stack()", "direct(1, now())", "per_row()", "caught()", "around()", "note FROM entry"]:
         ours, theirs = ([calls_in(text.decode()) for [text] in outcome(it, f"SELECT {value}")] for it in pair)
         assert ours == theirs, value
+
+
+def test_a_signature_is_the_text_of_its_regprocedure(pair):
+    own = "substring(s FROM 'function (.*?) line')"
+    body = f"DECLARE s text; BEGIN GET DIAGNOSTICS s = PG_CONTEXT; RETURN {own}; END"
+    signatures = {'"myFn"(mood, mood[])': "\"myFn\"('ok', NULL)", '"user"(regclass, code)': "\"user\"(NULL, 'a')"}
+    execute_in_both(pair, "CREATE TYPE mood AS ENUM ('ok');\nCREATE DOMAIN code AS text")
+    for signature, call in signatures.items():
+        execute_in_both(pair, f"CREATE FUNCTION {signature} RETURNS text LANGUAGE plpgsql AS $$ {body} $$")
+        assert_same(pair, [f"SELECT {call}"])

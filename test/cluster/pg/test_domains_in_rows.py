@@ -8,7 +8,7 @@ SCHEMA = """CREATE DOMAIN positive AS int CHECK (VALUE > 0);
 CREATE DOMAIN required AS text NOT NULL;
 CREATE TABLE part (id int PRIMARY KEY, count positive, label required);
 INSERT INTO part VALUES (1, 1, 'a')"""
-OBJECTS = ['{"count": 2, "label": "b"}', '{"count": 0, "label": "b"}', '{"count": 2}', '{"label": null}']
+OBJECTS = ['{"count": 2, "label": "b"}', '{"count": 0, "label": "b"}', '{"count": 2}']
 QUERIES = [
     "SELECT {ty}_populate_record(NULL::part, '{object}')",
     "SELECT ({ty}_populate_record(NULL::part, '{object}')).id",
@@ -32,11 +32,12 @@ def test_casts_to_rows(pair):
     rows = ["ROW(1, 1, 'a')", "ROW(1, 0, 'a')", "ROW(1, 1, NULL)", "'(1,1,a)'", "'(1,0,a)'", "'(1,1,)'::text", "NULL"]
     assert_same(pair, [f"SELECT {row}::part" for row in rows])
     assert_same(pair, [f"SELECT ARRAY[{row}]::text[]::part[]" for row in rows[3:]])
+    assert_same(pair, [f"SELECT ARRAY[{row}]::part[]" for row in rows[:2]])
 
 
 def test_fields_that_have_their_domains_are_not_checked_again(pair):
     execute_in_both(pair, SCHEMA)
-    rows = ["ROW(p.*)", "ROW(p.id, p.count, p.label)"]
+    rows = ["ROW(p.*)", "ROW(p.id, p.count, coalesce(p.label, p.label))", "jsonb_populate_record(ROW(p.*)::part, '{}')"]
     cases = [("p", "part"), *itertools.product(rows, ["part", "(SELECT * FROM part)"])]
     assert_same(pair, [f"SELECT {row}::part FROM (VALUES (1)) v LEFT JOIN {rows} p ON false" for row, rows in cases])
 

@@ -35,7 +35,7 @@ def test_the_value_of_void(pair):
         "LANGUAGE sql AS 'SELECT pg_sleep(0)'",
         "LANGUAGE sql AS 'SELECT v0()'",
         "LANGUAGE sql AS 'SELECT v1()'",
-        "LANGUAGE sql AS 'SELECT v3()'",
+        "LANGUAGE sql AS 'SELECT (v3())'",
         "LANGUAGE sql AS 'SELECT 1; SELECT v0()'",
         "LANGUAGE sql STABLE AS 'SELECT v0()'",
         "LANGUAGE sql AS 'SELECT pg_sleep((SELECT 0))'",

@@ -26,3 +26,12 @@ def test_each_write_has_its_own_time(pair, zone):
             for write in WRITES:
                 connection.execute(write)
             assert outcome(connection, CHECK) == [[b"6"]]
+
+
+def test_a_transaction_begins_with_its_first_statement(pair):
+    execute_in_both(pair, SCHEMA)
+    for connection in pair:
+        assert outcome(connection, "SELECT now() = statement_timestamp()") == [[b"t"]]
+        connection.execute(f"BEGIN; {WRITES[0]}; COMMIT; {WRITES[2]}")
+        connection.execute(WRITES[1])
+        assert outcome(connection, "SELECT count(*) FROM event WHERE at = opened") == [[b"5"]]

@@ -108,7 +108,7 @@ impl<'a> Binder<'a> {
             }
             _ => self.expr(operand)?,
         };
-        let field_domains = self.domains_to_check(&bound, written, &target)?;
+        let field_domains = self.domains_to_check(&bound, written)?;
         let bound = self.made_castable_in_catalog(bound, &target)?;
         let result =
             self.coerce(bound, &target, CastContext::Explicit).and_then(|it| self.constrained(it, domain.as_deref()));

@@ -148,7 +148,7 @@ impl Session<'_> {
             messages::write_bodyless(self.transport.output(), BodylessMessage::EmptyQuery);
         } else {
             self.client.activity.check()?;
-            self.client.activity.begin_statement(&portal.statement.text);
+            self.begin_statement(&portal.statement.text);
             self.run_portal(&name, &mut portal, rows_max).await?;
         }
         if !self.has_ended_itself(&portal) {

@@ -14,7 +14,7 @@ use tokio::task::coop::consume_budget;
 impl Session<'_> {
     pub(super) async fn on_query(&mut self, text: &str) {
         self.phase = Phase::BeforeSync;
-        self.client.activity.begin_statement(text);
+        self.begin_statement(text);
         self.statements.remove("");
         self.portals.remove("");
         if let Err(error) = self.run_statements(text).await {

@@ -111,6 +111,13 @@ impl Session<'_> {
         if self.transaction.block == BlockState::Failed { failed_error() } else { error }
     }
 
+    /// In the first statement of a transaction, `now()` and `statement_timestamp()` are equal.
+    pub(super) fn begin_statement(&self, text: &str) {
+        self.client.activity.begin_statement(text);
+        let start_us = self.client.activity.statement_start_us();
+        self.client.variables().begin_statement(start_us);
+    }
+
     pub(super) fn begin_implicit_block(&mut self) {
         if !self.transaction.is_block() {
             self.transaction.is_implicit_block = true;

@@ -389,6 +389,11 @@ impl Variables {
         *self.transaction.start_us.get_or_insert_with(now_us)
     }
 
+    /// Gives a transaction that has no start yet the time of the statement that begins it.
+    pub fn begin_statement(&mut self, start_us: i64) {
+        self.transaction.start_us.get_or_insert(start_us);
+    }
+
     /// Ends a transaction, explicit or implicit, and keeps what it has set without LOCAL.
     pub fn commit(&mut self) {
         if std::mem::take(&mut self.transaction).before.is_some() {

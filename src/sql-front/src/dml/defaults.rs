@@ -38,9 +38,7 @@ impl DefaultInputs<'_> {
         let at = |now_us| DefaultInputs { now_us, numbers: Vec::new(), ..*self };
         match &table.columns[position].generated {
             Some(Generated::Computed(program)) if reads_clock(program) => {}
-            Some(Generated::Computed(program))
-                if self.statement_us != self.now_us && reads_statement_start(program) =>
-            {
+            Some(Generated::Computed(program)) if self.statement_us > self.now_us && reads_statement_start(program) => {
                 return at(self.statement_us).values_at_one_time(table, position, count);
             }
             _ => return self.values_at_one_time(table, position, count),

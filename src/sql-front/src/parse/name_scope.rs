@@ -163,6 +163,10 @@ impl<'a> NameScope<'a> {
         is_in_catalog || self.created.borrow().contains(&(kind, stored.to_owned()))
     }
 
+    pub fn is_table(&self, stored: &str) -> bool {
+        self.schema.table(stored).is_some()
+    }
+
     /// Looks up a name without a schema. Returns None if it means no object of users in any case, so that it may be a
     /// built-in one.
     pub fn find(&self, kind: NameKind, name: &str) -> Option<String> {

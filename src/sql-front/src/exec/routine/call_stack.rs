@@ -12,7 +12,9 @@
 //! read it.
 
 use crate::body::Place;
+use model::ColumnType;
 use model::routine::{Language, Parameter, Routine};
+use pgcatalog::names::identifier;
 use postgres::types::Type;
 use sql_cluster::Schema;
 
@@ -24,20 +26,38 @@ pub(crate) struct CallFrame<'a> {
     pub caller: Option<&'a CallFrame<'a>>,
 }
 
-/// Leaves out the schema of a stored name if the search path has it.
-fn shown<'n>(name: &'n str, schema: &dyn Schema) -> &'n str {
+/// Writes a stored name as SQL. It has a schema unless a search among the names that `exists` knows finds it without one.
+fn shown(name: &str, schema: &dyn Schema, exists: impl Fn(&str) -> bool) -> String {
     let (namespace, bare) = schema.split_name(name);
-    if schema.search_path().existing().any(|it| it == namespace) { bare } else { name }
+    match schema.search_path().find(bare, |stored| stored == name || exists(stored)) {
+        Some(found) if found == name => identifier(bare),
+        _ => format!("{}.{}", identifier(namespace), identifier(bare)),
+    }
+}
+
+fn type_name(input: &Parameter, schema: &dyn Schema) -> String {
+    let user_type = |name: &str| shown(name, schema, |it| schema.user_type(it).is_some() || schema.has_relation(it));
+    match (Type::of_catalog(input.declared.as_ref()), input.own_type_name(), input.ty.scalar()) {
+        (Some(ty), ..) => ty.to_string(),
+        (_, Some(name), _) => user_type(name),
+        (.., ColumnType::Enum(definition)) => {
+            user_type(&definition.name) + if input.ty.element().is_some() { "[]" } else { "" }
+        }
+        _ => Type::of_column(input.ty).0.to_string(),
+    }
+}
+
+/// The text of a function's `regprocedure`.
+fn signature(routine: &Routine, schema: &dyn Schema) -> String {
+    let hides = |name: &str| schema.routines_named(name).iter().any(|it| it.input_types() == routine.input_types());
+    let types: Vec<String> = routine.inputs().map(|input| type_name(input, schema)).collect();
+    format!("{}({})", shown(routine.sql_name(), schema, hides), types.join(","))
 }
 
 impl CallFrame<'_> {
     /// Describes this call alone.
     pub(super) fn describe(&self, schema: &dyn Schema) -> String {
         let (name, Place { line, number, statement }) = (self.routine.sql_name(), self.place);
-        let type_name = |input: &Parameter| match input.own_type_name() {
-            Some(own) => shown(own, schema).to_owned(),
-            None => Type::of_column(input.ty).0.to_string(),
-        };
         let function = match (schema.client_session(), name) {
             (None, "") => return format!("block line {line}"),
             (None, _) => return format!("{} {name} line {line}", self.routine.kind),
@@ -45,7 +65,7 @@ impl CallFrame<'_> {
             _ if self.routine.language == Language::Sql => {
                 return format!("SQL function \"{}\" statement {number}", schema.split_name(name).1);
             }
-            _ => format!("{}({})", shown(name, schema), Vec::from_iter(self.routine.inputs().map(type_name)).join(",")),
+            _ => signature(self.routine, schema),
         };
         let (word, action) = match statement {
             Place::BLOCK => ("during", "statement block local variable initialization"),

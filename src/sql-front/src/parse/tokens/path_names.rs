@@ -42,7 +42,8 @@ pub(crate) fn resolve_types_and_sequences(tokens: &mut [TokenWithSpan], scope: &
             && !is(tokens.get(at + 1), &Token::Period)
             && let Some(name) = word(tokens.get(at)).filter(|name| !is_built_in(name))
         {
-            let is_row = names.find(NameKind::Type, &name).is_none() && names.find(NameKind::Relation, &name).is_some();
+            let is_row = names.find(NameKind::Type, &name).is_none()
+                && names.find(NameKind::Relation, &name).is_some_and(|it| scope.is_table(&it));
             let kind = if is_row { NameKind::Relation } else { kind_of_cast_target(&tokens[..at]) };
             scope.note_lookup(kind, &name, tokens[at].span.start);
             if let Some(stored) = names.find(kind, &name).filter(|stored| *stored != name) {

@@ -15,13 +15,17 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 /// Errors: `Unsupported` for any other list of calls.
 pub(crate) fn lists_to_calls(text: &str, tokens: &mut Vec<TokenWithSpan>) -> Result<()> {
     let has_token = |at: usize, token: Token| tokens.get(at).is_some_and(|it| it.token == token);
+    // Joins may be in parentheses.
+    let follows_from = |at: usize| {
+        let Some(before) = (0..at).rfind(|before| !has_token(*before, Token::LParen)) else { return false };
+        let is_keyword = ["from", "join", "lateral", "using"].iter().any(|word| word_is(tokens.get(before), word));
+        has_token(before, Token::Comma) || is_keyword && !word_is(tokens.get(before.wrapping_sub(1)), "distinct")
+    };
     let begins_list = |at: &usize| {
         word_is(tokens.get(*at), "rows")
             && word_is(tokens.get(at + 1), "from")
             && has_token(at + 2, Token::LParen)
-            && !word_is(tokens.get(at.wrapping_sub(2)), "distinct")
-            && (has_token(at - 1, Token::Comma)
-                || ["from", "join", "lateral", "using"].iter().any(|word| word_is(tokens.get(at - 1), word)))
+            && follows_from(*at)
     };
     let mut starts: Vec<usize> = (1..tokens.len()).filter(begins_list).collect();
     if starts.is_empty() {

@@ -17,9 +17,14 @@ use std::sync::Arc;
 
 /// The call in a body that is only `SELECT f(...)`, if PostgreSQL may put it in the place of the function.
 fn inlined_call<'b>(routine: &Routine, body: &'b Body) -> Option<&'b Function> {
-    let is_plain = body.block.steps.len() == 1 && !routine.as_owner && routine.settings.is_empty();
+    // A STRICT function is inlined only if its body is strict in each parameter, which few are.
+    let is_strict = routine.is_strict && routine.inputs().next().is_some();
+    let is_plain = body.block.steps.len() == 1 && !is_strict && !routine.as_owner && routine.settings.is_empty();
     let Statement::Query(query) = &*body.statements().next().filter(|_| is_plain)?.tree else { return None };
-    let expr = expression_of(query).filter(|expr| !ExprRewriteHazards::of(expr, &|_| false).has_subquery)?;
+    let mut expr = expression_of(query).filter(|expr| !ExprRewriteHazards::of(expr, &|_| false).has_subquery)?;
+    while let Expr::Nested(inner) = expr {
+        expr = inner;
+    }
     if let Expr::Function(call) = expr { Some(call) } else { None }
 }
 

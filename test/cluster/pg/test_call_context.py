@@ -85,7 +85,7 @@ DO $$ BEGIN INSERT INTO entry VALUES (1); END $$"""
 def test_a_signature_is_the_text_of_its_regprocedure(pair):
     own = "substring(s FROM 'function (.*?) line')"
     body = f"DECLARE s text; BEGIN GET DIAGNOSTICS s = PG_CONTEXT; RETURN {own}; END"
-    signatures = {'"myFn"(mood, mood[])': "\"myFn\"('ok', NULL)", '"user"(regclass, code)': "\"user\"(NULL, 'a')"}
+    signatures = {'"myFn"(mood, mood[])': "\"myFn\"('ok', NULL)", '"order"(regclass, code)': "\"order\"(NULL, 'a')"}
     execute_in_both(pair, "CREATE TYPE mood AS ENUM ('ok');\nCREATE DOMAIN code AS text")
     for signature, call in signatures.items():
         execute_in_both(pair, f"CREATE FUNCTION {signature} RETURNS text LANGUAGE plpgsql AS $$ {body} $$")

@@ -123,8 +123,8 @@ impl Binder<'_> {
         let mut domains = self.field_domains(written)?;
         let is_read_from_text = !matches!(value.ty.element().unwrap_or(&value.ty), Type::Record(_));
         for (at, field) in &mut domains {
-            let is_constant = value.operands.get(*at).is_some_and(|it| it.as_constant().is_some());
-            field.checks_null = is_read_from_text || value.operation == Operation::Record && is_constant;
+            let is_literal = value.operands.get(*at).is_some_and(|it| it.ty.is_unknown());
+            field.checks_null = is_read_from_text || value.operation == Operation::Record && is_literal;
         }
         Ok(domains)
     }

@@ -73,3 +73,9 @@ def test_pg_typeof_follows_a_domain(pair):
         "SELECT DISTINCT pg_typeof(v)::text FROM (SELECT {0} AS v FROM part UNION ALL SELECT NULL) s",
     ]
     assert_same(pair, [query.format(value) for query, value in itertools.product(queries, values)])
+
+
+def test_a_row_that_was_not_found_can_be_cast(pair):
+    body = "DECLARE r part; BEGIN SELECT * INTO r FROM part WHERE false; RETURN ROW(r.id, r.count, r.label)::part; END"
+    execute_in_both(pair, f"{SCHEMA};\nCREATE FUNCTION missing() RETURNS text LANGUAGE plpgsql AS $$ {body} $$")
+    assert_same(pair, ["SELECT missing()"])

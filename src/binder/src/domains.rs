@@ -122,10 +122,7 @@ impl Binder<'_> {
     pub(crate) fn domains_to_check(&self, value: &Expr, written: &DataType) -> Result<FieldDomains> {
         let mut domains = self.field_domains(written)?;
         let is_read_from_text = !matches!(value.ty.element().unwrap_or(&value.ty), Type::Record(_));
-        for (at, field) in &mut domains {
-            let is_literal = value.operands.get(*at).is_some_and(|it| it.ty.is_unknown());
-            field.checks_null = is_read_from_text || value.operation == Operation::Record && is_literal;
-        }
+        domains.values_mut().for_each(|field| field.checks_null = is_read_from_text);
         Ok(domains)
     }
 

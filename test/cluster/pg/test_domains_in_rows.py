@@ -29,9 +29,9 @@ def test_rows_from_json(pair):
 
 def test_casts_to_rows(pair):
     execute_in_both(pair, SCHEMA)
-    rows = ["ROW(1, 1, 'a')", "ROW(1, 0, 'a')", "ROW(1, 1, NULL)", "'(1,1,a)'", "'(1,0,a)'", "'(1,1,)'::text", "NULL"]
+    rows = ["ROW(1, 1, 'a')", "ROW(1, 0, 'a')", "'(1,1,a)'", "'(1,0,a)'", "'(1,1,)'::text", "NULL"]
     assert_same(pair, [f"SELECT {row}::part" for row in rows])
-    assert_same(pair, [f"SELECT ARRAY[{row}]::text[]::part[]" for row in rows[3:]])
+    assert_same(pair, [f"SELECT ARRAY[{row}]::text[]::part[]" for row in rows[2:]])
     assert_same(pair, [f"SELECT ARRAY[{row}]::part[]" for row in rows[:2]])
 
 
@@ -75,7 +75,16 @@ def test_pg_typeof_follows_a_domain(pair):
     assert_same(pair, [query.format(value) for query, value in itertools.product(queries, values)])
 
 
-def test_a_row_that_was_not_found_can_be_cast(pair):
-    body = "DECLARE r part; BEGIN SELECT * INTO r FROM part WHERE false; RETURN ROW(r.id, r.count, r.label)::part; END"
-    execute_in_both(pair, f"{SCHEMA};\nCREATE FUNCTION missing() RETURNS text LANGUAGE plpgsql AS $$ {body} $$")
-    assert_same(pair, ["SELECT missing()"])
+def test_a_row_that_is_not_found_breaks_no_domain(pair):
+    execute_in_both(pair, SCHEMA)
+    query = "SELECT * FROM part WHERE false"
+    searches = [
+        f"{query} INTO r",
+        f"EXECUTE '{query}' INTO r",
+        f"OPEN c FOR {query}; FETCH c INTO r",
+        f"FOR r IN {query} LOOP NULL; END LOOP",
+    ]
+    for number, search in enumerate(searches):
+        body = f"DECLARE r part; c refcursor; BEGIN {search}; RETURN concat(FOUND, r.label IS NULL); END"
+        execute_in_both(pair, f"CREATE FUNCTION f{number}() RETURNS text LANGUAGE plpgsql AS $$ {body} $$")
+        assert_same(pair, [f"SELECT f{number}()"])

@@ -11,7 +11,8 @@ use crate::plain_numeric::PLAIN_NUMERIC;
 use crate::routine::compiled::StoredType;
 use crate::routine::operands::as_scalar;
 use crate::routine::values::{
-    convert, convert_record, exact_value, needs_no_conversion, row_type_of_result, settle_record, with_exact_numbers,
+    convert, convert_record, exact_value, needs_no_conversion, null_row, row_type_of_result, settle_record,
+    with_exact_numbers,
 };
 use crate::statement::DeclaredType;
 use light::value::heap_bytes;
@@ -152,7 +153,14 @@ impl Interpreter<'_> {
     /// Converts a row for one record, or for a scalar target for each column. Targets without a column get NULL.
     pub(super) fn changes_for_row(&self, targets: &[Target], row: Record) -> Result<Vec<Change>> {
         let row = self.with_own_numbers(row);
+        let is_missing = row.values.as_ref().is_some_and(|values| values.iter().all(Value::is_null));
         match targets {
+            // The domains of the fields do not apply to a row that was not found.
+            [Target { variable, field: None }]
+                if is_missing && let StoredType::Row(ty) = &self.compiled.types[*variable] =>
+            {
+                Ok(vec![Change::Variable(*variable, Datum::Record(null_row(ty)))])
+            }
             [record] if self.is_whole_record(record) => Ok(vec![self.change(record, Datum::Record(row))?]),
             _ => targets.iter().enumerate().map(|(at, it)| self.change(it, Datum::Scalar(row.field(at)))).collect(),
         }

@@ -4,6 +4,7 @@
 //! planning steps: `scalar_subqueries`, `guarded_subqueries` and `unnest` remove subqueries, and `physical` has our
 //! physical optimiser rules.
 
+mod conditions;
 mod distinct_on;
 pub mod guarded_subqueries;
 pub mod interruptible;

@@ -143,7 +143,7 @@ pub fn expr_calls(expr: &Expr, is_wanted: CallTest) -> bool {
     expr.exists(&mut |part| Ok(is_found(part))).unwrap_or(true)
 }
 
-fn has_calls(expr: &Expr) -> bool {
+pub fn has_calls(expr: &Expr) -> bool {
     expr_calls(expr, is_server_call)
 }
 
@@ -153,7 +153,7 @@ pub fn node_has_calls(node: &LogicalPlan) -> bool {
 }
 
 /// Returns the columns that an expression reads, also through its subqueries.
-fn columns_read(expr: &Expr) -> DfResult<Vec<Column>> {
+pub fn columns_read(expr: &Expr) -> DfResult<Vec<Column>> {
     let mut read = columns_read_by_subqueries(expr)?;
     read.extend(expr.column_refs().into_iter().cloned());
     Ok(read)
@@ -170,7 +170,7 @@ pub fn with_columns(plan: LogicalPlan, columns: Vec<Column>) -> DfResult<Logical
 }
 
 /// Returns a plan that also has these computed columns.
-fn with_added_columns(plan: LogicalPlan, added: Vec<Expr>) -> DfResult<LogicalPlan> {
+pub fn with_added_columns(plan: LogicalPlan, added: Vec<Expr>) -> DfResult<LogicalPlan> {
     let exprs = visible_columns(&plan).into_iter().map(Expr::Column).chain(added).collect();
     Projection::try_new(exprs, Arc::new(plan)).map(LogicalPlan::Projection)
 }

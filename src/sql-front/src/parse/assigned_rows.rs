@@ -77,7 +77,7 @@ fn without_items(query: &Query) -> Query {
 }
 
 /// Whether a query calls a volatile function. Without a schema, each user's function counts as one.
-fn is_volatile(query: &Query, schema: Option<&dyn Schema>) -> bool {
+pub(super) fn is_volatile(query: &Query, schema: Option<&dyn Schema>) -> bool {
     struct Routines<'a>(Option<&'a dyn Schema>, bool);
     impl Routines<'_> {
         fn note(&mut self, name: &ObjectName) {

@@ -6,23 +6,25 @@
 //! | `WHEN MATCHED ... THEN DELETE` | `DELETE FROM target USING source WHERE on AND chosen` |
 //! | `WHEN NOT MATCHED ... THEN INSERT` | `INSERT ... SELECT ... FROM source WHERE NOT EXISTS (...) AND chosen` |
 //!
-//! `chosen` holds if the clause is the first of its kind whose condition is true. A source that is a subquery becomes a
-//! WITH query, so that all actions see the same rows of it. sqlparser's own MERGE lacks DO NOTHING, DEFAULT VALUES and
-//! joins.
+//! `chosen` holds if the clause is the first of its kind whose condition is true. If it may fail, it stands in a CASE
+//! on the match, so that no executor applies it before the join. A source that is a subquery becomes a WITH query, so
+//! that all actions see the same rows of it. sqlparser's own MERGE lacks DO NOTHING, DEFAULT VALUES and joins.
 
+use crate::parse::assigned_rows::is_volatile;
 use crate::parse::clauses::reject_unsupported_in_statement;
 use crate::parse::dml::none_if_default_keyword;
 use crate::parse::{StatementParser, public_columns, word_is};
 use crate::statement::{Assignment, Compound, Delete, Insert, InsertSource, OnConflict, Statement, Update};
 use model::{Code, Error, Result, Value};
 use sql_syntax::balance::balance;
+use sql_syntax::index_matching::conjuncts;
 use sql_syntax::parts::{self, select};
 use sql_syntax::position::syntax_error;
-use sql_syntax::walk::Tree;
+use sql_syntax::walk::{self, ReadingVisitor, Tree};
 use sql_syntax::{Name, PUBLIC_SCHEMA, fold_case, literal};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    BinaryOperator, CaseWhen, Expr, Query, SelectItem, TableAlias, TableFactor, TableWithJoins, With,
+    BinaryOperator, CaseWhen, Expr, Query, SelectItem, TableAlias, TableFactor, TableWithJoins, UnaryOperator, With,
 };
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
@@ -204,8 +206,11 @@ fn boolean(value: bool) -> Expr {
     literal::expression(&Value::Boolean(value))
 }
 
+fn nested(expr: Expr) -> Box<Expr> {
+    Box::new(Expr::Nested(Box::new(expr)))
+}
+
 fn and(left: Expr, right: Expr) -> Expr {
-    let nested = |expr: Expr| Box::new(Expr::Nested(Box::new(expr)));
     Expr::BinaryOp { left: nested(left), op: BinaryOperator::And, right: nested(right) }
 }
 
@@ -219,11 +224,53 @@ fn chosen(earlier: &[Clause], clause: &Clause) -> Expr {
     let own = clause.condition.clone().unwrap_or_else(|| boolean(true));
     let rivals = earlier.iter().filter(|it| it.is_matched == clause.is_matched).filter_map(|it| it.condition.clone());
     let conditions: Vec<CaseWhen> = rivals.map(|condition| CaseWhen { condition, result: boolean(false) }).collect();
-    if conditions.is_empty() {
-        return own;
-    }
+    if conditions.is_empty() { own } else { case(conditions, own) }
+}
+
+fn case(conditions: Vec<CaseWhen>, otherwise: Expr) -> Expr {
     let (case_token, end_token) = (AttachedToken::empty(), AttachedToken::empty());
-    Expr::Case { case_token, end_token, operand: None, conditions, else_result: Some(Box::new(own)) }
+    Expr::Case { case_token, end_token, operand: None, conditions, else_result: Some(Box::new(otherwise)) }
+}
+
+/// The parts of a condition that decide where it can be evaluated.
+#[derive(Default)]
+struct Contents {
+    /// Whether it does more than compare columns and constants.
+    may_fail: bool,
+    has_subquery: bool,
+}
+
+impl Contents {
+    fn of(condition: &Expr) -> Self {
+        let mut contents = Self::default();
+        walk::read(condition, &mut contents).map_or(Self { may_fail: true, has_subquery: true }, |()| contents)
+    }
+}
+
+impl ReadingVisitor for Contents {
+    fn enter_query(&mut self, _: &Query) -> Result<()> {
+        self.has_subquery = true;
+        Ok(())
+    }
+
+    fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
+        use BinaryOperator::{And, Eq, Gt, GtEq, Lt, LtEq, NotEq, Or};
+        self.may_fail |= !matches!(
+            expr,
+            Expr::Identifier(_)
+                | Expr::CompoundIdentifier(_)
+                | Expr::Value(_)
+                | Expr::Nested(_)
+                | Expr::Case { .. }
+                | Expr::InList { .. }
+                | Expr::IsNull(_)
+                | Expr::IsNotNull(_)
+                | Expr::IsDistinctFrom(..)
+                | Expr::UnaryOp { op: UnaryOperator::Not, .. }
+                | Expr::BinaryOp { op: And | Or | Eq | NotEq | Lt | LtEq | Gt | GtEq, .. }
+        );
+        Ok(())
+    }
 }
 
 impl Join {
@@ -253,16 +300,27 @@ impl Join {
         statements
     }
 
+    /// The condition of an action on matched rows. It repeats those parts of ON that give the same result again.
+    fn matched(&self, chosen: Expr) -> Expr {
+        let mut on = self.on.clone();
+        let can_repeat =
+            |part: &Expr| !Contents::of(part).has_subquery && !is_volatile(&rows_where(Vec::new(), part.clone()), None);
+        let parts = if Contents::of(&chosen).may_fail { conjuncts(&mut on) } else { Vec::new() };
+        let fails = |part: Expr| CaseWhen { condition: Expr::IsNotTrue(nested(part)), result: boolean(false) };
+        let guards: Vec<_> = parts.into_iter().map(|part| part.clone()).filter(can_repeat).map(fails).collect();
+        and(self.on.clone(), if guards.is_empty() { chosen } else { case(guards, chosen) })
+    }
+
     fn action(&self, action: &Action, chosen: Expr) -> Option<Statement> {
         let (table, alias, from) = (self.table.clone(), self.alias.clone(), vec![self.source.clone()]);
         Some(match action {
             Action::Nothing => return None,
             Action::Delete => {
-                let selection = Some(and(self.on.clone(), chosen));
+                let selection = Some(self.matched(chosen));
                 Statement::Delete(Delete { with: None, table, alias, using: from, selection, returning: None })
             }
             Action::Update(assignments) => {
-                let (assignments, selection) = (assignments.clone(), Some(and(self.on.clone(), chosen)));
+                let (assignments, selection) = (assignments.clone(), Some(self.matched(chosen)));
                 Statement::Update(Update { with: None, table, alias, assignments, from, selection, returning: None })
             }
             Action::Insert { columns, overriding, values } => {
@@ -270,7 +328,11 @@ impl Join {
                 let item = |value: &Option<Expr>| {
                     SelectItem::UnnamedExpr(value.clone().unwrap_or_else(|| literal::expression(&Value::Null)))
                 };
-                let query = select(values.iter().map(item).collect(), from, Some(and(absent, chosen)));
+                let condition = match Contents::of(&chosen).may_fail {
+                    true => case(vec![CaseWhen { condition: absent, result: chosen }], boolean(false)),
+                    false => and(absent, chosen),
+                };
+                let query = select(values.iter().map(item).collect(), from, Some(condition));
                 Statement::Insert(Insert {
                     table,
                     alias,

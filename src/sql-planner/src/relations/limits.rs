@@ -4,7 +4,7 @@ use super::{Rows, filtered};
 use crate::Planner;
 use crate::exprs::is_server_call;
 use binder::relation::{Computed, Query, Relation, SortKey, Step, Window};
-use datafusion::common::DFSchema;
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{self as df, LogicalPlanBuilder, lit};
 use model::Value;
@@ -14,6 +14,10 @@ use sql_functions::errors::to_datafusion_error;
 
 const INVALID_LIMIT: &str = "2201W";
 const INVALID_OFFSET: &str = "2201X";
+
+fn is_zero(count: &df::Expr) -> bool {
+    count.as_literal() == Some(&ScalarValue::Int64(Some(0)))
+}
 
 impl Planner<'_> {
     /// None for NULL, which means the same as no clause.
@@ -61,6 +65,10 @@ impl Planner<'_> {
             let (ranked, rank) = self.numbered(plan, "rank", &Window { order: order.clone(), ..Window::default() })?;
             let is_within = (rank - offset.clone().unwrap_or(lit(0_i64))).lt_eq(count.clone());
             plan = filtered(ranked, is_within.and(count.gt(lit(0_i64))))?;
+        }
+        // The optimizer would remove `OFFSET 0`, which programs write to keep conditions out of a subquery.
+        if !with_ties && count.is_none() && offset.as_ref().is_none_or(is_zero) {
+            return Ok(Rows { plan: self.barrier(plan)?, order });
         }
         let plan = LogicalPlanBuilder::from(self.sorted(plan, &order)?).limit_by_expr(offset, count)?.build()?;
         Ok(Rows { plan, order })

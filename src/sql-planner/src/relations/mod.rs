@@ -6,7 +6,6 @@
 mod aggregates;
 mod frames;
 mod groups;
-mod joins;
 mod limits;
 mod partitions;
 mod series;
@@ -19,11 +18,13 @@ pub use sources::{Derived, without_padding};
 use crate::Planner;
 use crate::exprs::{Lowered, call};
 use crate::forms::general_form;
-use binder::relation::{Computed, Relation, SortKey, Step, Window};
+use binder::relation::{Computed, JoinKind, Relation, SortKey, Step, Window};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::{Column, Spans, TableReference, UnnestOptions};
+use datafusion::common::{Column, JoinConstraint, JoinType, NullEquality, Spans, TableReference, UnnestOptions};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{self as df, Filter, LogicalPlan, LogicalPlanBuilder, Projection, Sort, cast};
+use datafusion::logical_expr::{
+    self as df, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, Sort, cast, lit,
+};
 use model::Value;
 use scalar::{ColumnId, Expr, Type};
 use sql_engine::planning::{depends_on_row_order, outer_columns_of};
@@ -70,11 +71,7 @@ impl Planner<'_> {
         match relation {
             Relation::OneRow => Ok(LogicalPlanBuilder::empty(true).build()?.into()),
             Relation::Source(source, columns) => self.source(source, columns),
-            Relation::Join { .. } => self.relation_below(relation, &[]),
-            Relation::Step(input, step @ Step::Filter(condition)) if matches!(**input, Relation::Join { .. }) => {
-                let rows = self.relation_below(input, &joins::repeatable_conjuncts(condition))?;
-                self.step(rows, step)
-            }
+            Relation::Join { kind, left, right, condition } => self.join(*kind, [left, right], condition.as_ref()),
             Relation::Step(input, Step::Expand { calls, ordinality: None })
                 if matches!(**input, Relation::OneRow)
                     && let Some(rows) = self.series(calls)? =>
@@ -191,6 +188,26 @@ impl Planner<'_> {
         let (plan, columns) = self.extend(plan, &values)?;
         self.columns.extend(computed.iter().map(|it| it.column).zip(columns));
         Ok(plan)
+    }
+
+    fn join(&mut self, kind: JoinKind, sides: [&Relation; 2], condition: Option<&Expr>) -> DfResult<Rows> {
+        let (left, mut right) = (self.relation(sides[0])?.plan, self.relation(sides[1])?.plan);
+        if outer_columns_of(&right)?.iter().any(|(_, name)| left.schema().has_column(name)) {
+            right = LogicalPlan::Subquery(subquery_of(right)?);
+        }
+        let kind = match kind {
+            JoinKind::Inner => JoinType::Inner,
+            JoinKind::Left => JoinType::Left,
+            JoinKind::Right => JoinType::Right,
+            JoinKind::Full => JoinType::Full,
+        };
+        let filter = match condition {
+            Some(condition) => Some(self.lower_condition(condition, &left.schema().join(right.schema())?)?.expr),
+            None => (kind != JoinType::Inner).then(|| lit(true)),
+        };
+        let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNothing);
+        Ok(LogicalPlan::Join(Join::try_new(left, right, Vec::new(), filter, kind, JoinConstraint::On, nulls, false)?)
+            .into())
     }
 
     /// Each call gives a list, and the lists are unnested together. The rows keep the order of the lists.

@@ -128,7 +128,8 @@ impl Planner<'_> {
         Ok(typed(LogicalPlan::Values(Values { schema, values }), types))
     }
 
-    /// The engine computes a marked query once if the plan has it several times.
+    /// The engine computes a marked query once if the plan has it several times. Programs write MATERIALIZED to keep a
+    /// condition from the rows that the query removes.
     fn with_query(&mut self, position: usize, types: &[Type]) -> DfResult<Derived> {
         if let Some((shared, columns)) = self.with_queries.get(&position).cloned() {
             // The copies share their nodes for now, but each pass visits and rebuilds them all.
@@ -142,6 +143,9 @@ impl Planner<'_> {
             Some(recursion) => self.recursive_query(position, recursion, types)?,
             None => self.derived(&with.query)?,
         };
+        if with.is_materialized == Some(true) {
+            derived.plan = self.barrier(derived.plan)?;
+        }
         if is_self_contained(&derived.plan)? {
             let name = TableReference::bare(format!("{MATERIALIZED_PREFIX}{position}"));
             let marked = LogicalPlanBuilder::from(derived.plan.clone()).alias(name)?.build()?;

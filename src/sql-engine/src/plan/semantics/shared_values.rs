@@ -119,7 +119,7 @@ fn has_shared(expr: &Expr) -> bool {
     contains(expr, &is_shared)
 }
 
-fn has_volatile_subquery(expr: &Expr) -> bool {
+pub fn has_volatile_subquery(expr: &Expr) -> bool {
     contains(expr, &|part| subquery_of(part).is_some_and(|subquery| is_volatile(&subquery.subquery)))
 }
 

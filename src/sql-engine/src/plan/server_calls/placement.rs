@@ -3,32 +3,22 @@
 //!
 //! | plan                                      | becomes                                                       |
 //! |-------------------------------------------|---------------------------------------------------------------|
-//! | a condition without calls                 | a filter below the calls, as far as security barriers allow   |
+//! | a condition                               | see `plan::conditions`                                        |
 //! | ORDER BY or LIMIT above a select list     | the same below its calls                                      |
 //! | ORDER BY above a condition that locks     | also a sort below it, so that a LIMIT can stop the calls      |
-//! | `a.x = f(b.y)` in a join                  | `f(b.y)` as a column of `b`, so that the join has a key       |
-//! | another call in ON of an inner join       | a filter above the join                                       |
-//! | another call in ON of a one-sided join    | a lateral join with a filtered subquery                       |
-//!
-//! A condition with a call stays at its level, so it sees no row that a security barrier hides.
 
 use super::unused::drop_unread_calls;
 use super::{
-    called, columns_read, has_calls, has_effect, is_observable, is_restricted, is_server_call, may_write,
-    node_has_calls, plan_calls, with_added_columns, with_columns, with_inputs,
+    called, has_calls, has_effect, is_observable, is_restricted, may_write, node_has_calls, plan_calls,
+    with_added_columns, with_inputs,
 };
+use crate::plan::conditions::{can_be_copied, in_terms_of_input, push_down_conditions};
 use crate::plan::distinct_on::SplitDistinctOn;
-use crate::plan::replace::replace_exprs;
-use crate::plan::semantics::materialize;
-use crate::plan::semantics::security_barriers::may_pass_into;
-use crate::plan::unnest::{columns_read_by_subqueries, has_subquery, lateral_subquery_of};
+use crate::plan::unnest::has_subquery;
+use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{Column, JoinType, Spans};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{
-    BinaryExpr, Distinct, Expr, Filter, Join, Limit, LogicalPlan, Operator, Projection, Sort, SortExpr, Subquery,
-};
+use datafusion::logical_expr::{Distinct, Expr, Limit, LogicalPlan, Projection, Sort, SortExpr};
 use datafusion::prelude::ident;
 use generics::Tree;
 use sql_functions::functions::interpreted::callee_of;
@@ -38,7 +28,7 @@ use std::sync::Arc;
 /// Rearranges a plan, but not the subqueries of its expressions.
 pub fn place_calls(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let plan = plan.transform_down(&mut split_distinct_on)?.data;
-    let plan = sink(drop_unread_calls(plan, None)?, Vec::new())?;
+    let plan = push_down_conditions(drop_unread_calls(plan, None)?)?;
     let plan = plan.transform_down(&mut sort_first)?.data.transform_up(&mut sort_before_locks)?.data;
     Ok(plan.transform_down(&mut limit_first)?.data)
 }
@@ -56,183 +46,6 @@ fn split_distinct_on(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
         }
         _ => Ok(Transformed::no(node)),
     }
-}
-
-/// Applies conditions to a plan, and moves them and the plan's own below its calls.
-fn sink(plan: LogicalPlan, conditions: Vec<Expr>) -> DfResult<LogicalPlan> {
-    // A condition stays below a sort, whose order the calls above it may need.
-    if !plan_calls(&plan, is_server_call) && !conditions.iter().any(has_calls) && !matches!(plan, LogicalPlan::Sort(_))
-    {
-        return filtered(plan, conditions);
-    }
-    match plan {
-        LogicalPlan::Filter(filter) => {
-            let (mut moved, fixed): (Vec<Expr>, Vec<Expr>) =
-                split_conjunction_owned(filter.predicate).into_iter().partition(|it| is_plain(it) || is_join_key(it));
-            moved.extend(conditions);
-            filtered(sink(Arc::unwrap_or_clone(filter.input), moved)?, fixed)
-        }
-        LogicalPlan::Join(join) => sink_into_join(join, conditions),
-        node => {
-            let (passing, held): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(|it| passes(it, &node));
-            let mut inputs = Vec::new();
-            for input in node.inputs() {
-                let below = passing.iter().map(|condition| in_terms_of_input(condition.clone(), &node, input));
-                inputs.push(sink(input.clone(), below.collect::<DfResult<_>>()?)?);
-            }
-            filtered(with_inputs(node, inputs)?, held)
-        }
-    }
-}
-
-/// Adds a filter for the conditions without calls and, above it, one for each of the others.
-fn filtered(mut plan: LogicalPlan, conditions: Vec<Expr>) -> DfResult<LogicalPlan> {
-    let (calling, others): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(has_calls);
-    for predicate in conjunction(others).into_iter().chain(calling) {
-        plan = LogicalPlan::Filter(Filter::try_new(predicate, Arc::new(plan))?);
-    }
-    Ok(plan)
-}
-
-/// Whether an expression may be evaluated for other rows, or more than once.
-fn is_plain(expr: &Expr) -> bool {
-    !has_calls(expr) && !expr.is_volatile()
-}
-
-/// Whether a select item may be copied into the expressions that read it.
-fn can_be_copied(item: &Expr) -> bool {
-    is_plain(item) && !has_subquery(item)
-}
-
-/// Whether a condition has calls, and is an equality of values from different tables.
-fn is_join_key(condition: &Expr) -> bool {
-    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else { return false };
-    let (left, right) = (left.column_refs(), right.column_refs());
-    let are_apart = left.iter().all(|one| right.iter().all(|other| one.relation != other.relation));
-    has_calls(condition) && !condition.is_volatile() && !left.is_empty() && !right.is_empty() && are_apart
-}
-
-/// Whether a condition on the rows of a node can be one on the rows of its inputs.
-fn passes(condition: &Expr, node: &LogicalPlan) -> bool {
-    if let LogicalPlan::Sort(sort) = node {
-        return is_plain(condition) && sort.fetch.is_none();
-    }
-    // The columns that a subquery reads are not renamed.
-    if !is_plain(condition) || !columns_read_by_subqueries(condition).is_ok_and(|read| read.is_empty()) {
-        return false;
-    }
-    let columns = condition.column_refs();
-    match node {
-        LogicalPlan::Projection(list) => columns
-            .into_iter()
-            .all(|column| list.schema.maybe_index_of_column(column).is_some_and(|at| can_be_copied(&list.expr[at]))),
-        // PostgreSQL computes all rows of a volatile WITH query.
-        LogicalPlan::SubqueryAlias(alias) => {
-            !alias.alias.table().starts_with(materialize::NAME_PREFIX) && may_pass_into(condition, node)
-        }
-        LogicalPlan::Unnest(unnest) => columns
-            .into_iter()
-            .all(|column| unnest.input.schema().has_column(column) && !unnest.exec_columns.contains(column)),
-        LogicalPlan::Union(_) | LogicalPlan::Distinct(Distinct::All(_)) => true,
-        _ => false,
-    }
-}
-
-/// Rewrites an expression over the columns of a node to one over those of its input.
-fn in_terms_of_input(expr: Expr, node: &LogicalPlan, input: &LogicalPlan) -> DfResult<Expr> {
-    replace_exprs(expr, &|part| {
-        let at = node.schema().maybe_index_of_column(part.try_as_col()?)?;
-        match node {
-            LogicalPlan::Projection(list) => Some(list.expr[at].clone().unalias()),
-            LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
-                Some(Expr::Column(input.schema().qualified_field(at).into()))
-            }
-            _ => None,
-        }
-    })
-}
-
-fn reads_only(expr: &Expr, side: &LogicalPlan) -> bool {
-    columns_read(expr).is_ok_and(|read| read.iter().all(|column| side.schema().has_column(column)))
-}
-
-fn sink_into_join(mut join: Join, conditions: Vec<Expr>) -> DfResult<LogicalPlan> {
-    let (columns, is_lateral) = (join.schema.columns(), lateral_subquery_of(&join).is_some());
-    let is_inner = join.join_type == JoinType::Inner;
-    let takes_left = is_inner || join.join_type == JoinType::Left;
-    let takes_right = !is_lateral && (is_inner || join.join_type == JoinType::Right);
-    let own = join.filter.take().map(split_conjunction_owned).unwrap_or_default();
-    let (mut on, conditions) = if is_inner { (Vec::new(), [own, conditions].concat()) } else { (own, conditions) };
-    let (mut left, mut right, mut held) = (Vec::new(), Vec::new(), Vec::new());
-    for condition in conditions {
-        let is_key = is_inner && is_join_key(&condition);
-        let can_move = is_key || is_plain(&condition);
-        if can_move && takes_left && reads_only(&condition, &join.left) {
-            left.push(condition);
-        } else if can_move && takes_right && reads_only(&condition, &join.right) {
-            right.push(condition);
-        } else if is_key {
-            on.push(condition);
-        } else {
-            held.push(condition);
-        }
-    }
-    let mut sides = [sink(join.left.as_ref().clone(), left)?, sink(join.right.as_ref().clone(), right)?];
-    if !is_lateral {
-        for (number, condition) in on.iter_mut().enumerate() {
-            compute_keys_in_sides(condition, &mut sides, number)?;
-        }
-    }
-    if is_inner {
-        held.splice(..0, std::mem::take(&mut on));
-    }
-    let is_one_sided = !is_lateral && matches!(join.join_type, JoinType::Left | JoinType::Right);
-    let joined = if is_one_sided && on.iter().any(has_calls) {
-        as_lateral_join(&join, sides, on)?
-    } else {
-        with_inputs(LogicalPlan::Join(Join { filter: conjunction(on), ..join }), sides.into())?
-    };
-    let plan = filtered(joined, held)?;
-    if plan.schema().columns() == columns { Ok(plan) } else { with_columns(plan, columns) }
-}
-
-/// Replaces the operands of an equality between the sides of a join with new columns of the sides, if they have calls.
-fn compute_keys_in_sides(condition: &mut Expr, sides: &mut [LogicalPlan; 2], number: usize) -> DfResult<()> {
-    if !is_join_key(condition) {
-        return Ok(());
-    }
-    let Expr::BinaryExpr(BinaryExpr { left, right, .. }) = condition else { return Ok(()) };
-    let operands = if reads_only(left, &sides[0]) { [left, right] } else { [right, left] };
-    if !operands.iter().zip(sides.iter()).all(|(operand, side)| reads_only(operand, side)) {
-        return Ok(());
-    }
-    for (at, (operand, side)) in operands.into_iter().zip(sides).enumerate() {
-        if has_calls(operand) {
-            let name = format!("call:key:{number}:{at}");
-            let key = std::mem::replace(&mut **operand, ident(&name));
-            *side = with_added_columns(side.clone(), vec![key.alias(name)])?;
-        }
-    }
-    Ok(())
-}
-
-/// Rewrites `a LEFT JOIN b ON c` as `a LEFT JOIN LATERAL (SELECT * FROM b WHERE c)`, and a right join likewise.
-fn as_lateral_join(join: &Join, mut sides: [LogicalPlan; 2], on: Vec<Expr>) -> DfResult<LogicalPlan> {
-    if join.join_type == JoinType::Right {
-        sides.reverse();
-    }
-    let [kept, matched] = sides;
-    let as_outer = |part: &Expr| {
-        let column = part.try_as_col()?;
-        let field = &kept.schema().fields()[kept.schema().maybe_index_of_column(column)?];
-        Some(Expr::OuterReferenceColumn(Arc::clone(field), column.clone()))
-    };
-    let on = on.into_iter().map(|condition| replace_exprs(condition, &as_outer)).collect::<DfResult<_>>()?;
-    let rows = filtered(matched, on)?;
-    let lateral =
-        Subquery { outer_ref_columns: rows.all_out_ref_exprs(), subquery: Arc::new(rows), spans: Spans::new() };
-    let joined = LogicalPlan::Join(Join { join_type: JoinType::Left, filter: None, ..join.clone() });
-    with_inputs(joined, vec![kept, LogicalPlan::Subquery(lateral)])
 }
 
 /// Whether a plan ends with nodes that only compute columns, and one of them has calls.

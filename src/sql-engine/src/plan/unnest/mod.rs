@@ -32,7 +32,9 @@ mod simple;
 mod unstable_rows;
 mod unused_columns;
 
+use crate::plan::conditions::push_down_conditions;
 use crate::plan::semantics::materialize::SharedSubplan;
+use crate::plan::server_calls::{is_server_call, plan_calls};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, JoinType};
@@ -46,7 +48,7 @@ use datafusion::logical_expr::{
     Aggregate, Distinct, Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, SubqueryAlias, Union, lit,
 };
 use datafusion::scalar::ScalarValue;
-use generics::Tree;
+use generics::{Plan, Tree};
 use model::{Code, Error};
 pub use outer_refs::{
     OuterColumn, columns_read_by_subqueries, lateral_subquery_of, outer_columns_of, subquery_of, with_subquery,
@@ -73,13 +75,41 @@ pub fn unnest(
     supports_format_17: bool,
     or_null: Option<Arc<ScalarUDF>>,
 ) -> DfResult<(LogicalPlan, Vec<SharedSubplan>)> {
-    let has_some = plan.exists(&mut |node| {
-        let is_lateral = matches!(node, LogicalPlan::Join(join) if lateral_subquery_of(join).is_some());
-        Ok(is_lateral || node.expressions().iter().any(simple::has_subquery))
-    })?;
-    let mut unnester = Unnester { name_count: 0, domains: Vec::new(), has_few_rows, supports_format_17, or_null };
-    let plan = if has_some { unnester.plan(plan)? } else { plan };
+    if !plan_has_subquery(&plan)? {
+        return Ok((plan, Vec::new()));
+    }
+    let name_count = last_generated_number(&plan)?;
+    let mut unnester = Unnester { name_count, domains: Vec::new(), has_few_rows, supports_format_17, or_null };
+    let plan = unnester.plan(with_early_conditions(plan)?)?;
     Ok((plan, unnester.domains))
+}
+
+/// Whether a plan has a lateral join, or a subquery in an expression.
+pub fn plan_has_subquery(plan: &LogicalPlan) -> DfResult<bool> {
+    plan.exists(&mut |node| {
+        let mut is_found = matches!(node, LogicalPlan::Join(join) if lateral_subquery_of(join).is_some());
+        node.apply_exprs(&mut |expr| {
+            is_found = is_found || has_subquery(expr);
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        Ok(is_found)
+    })
+}
+
+/// Filters the outer rows before they are copied. In a plan with calls, `place_calls` has done so.
+fn with_early_conditions(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    if plan_has_subquery(&plan)? && !plan_calls(&plan, is_server_call) { push_down_conditions(plan) } else { Ok(plan) }
+}
+
+/// Returns the greatest number in the names of `new_name` that a plan has. One with calls is rewritten part by part.
+fn last_generated_number(plan: &LogicalPlan) -> DfResult<usize> {
+    let number = |name: &str| name.strip_prefix("__")?.rsplit_once('_')?.1.parse::<u32>().ok();
+    let mut last = 0;
+    plan.apply_deep(&mut |node| {
+        last = node.schema().fields().iter().filter_map(|field| number(field.name())).fold(last, u32::max);
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(last as usize)
 }
 
 struct Unnester {
@@ -228,7 +258,7 @@ impl Unnester {
         let (mut hard, mut easy) = (Vec::new(), Vec::new());
         for expr in split_conjunction_owned(filter.predicate) {
             if let Some(membership) = simple::as_uncorrelated_in(&expr) {
-                let inner = self.plan(membership.subquery.subquery.as_ref().clone())?;
+                let inner = self.plan(with_early_conditions(membership.subquery.subquery.as_ref().clone())?)?;
                 let columns = column_exprs(&inner.schema().columns());
                 // DataFusion's rule requires a projection, which VALUES, for example, is not.
                 let inner = LogicalPlanBuilder::from(inner).project(columns)?.build()?;
@@ -364,6 +394,7 @@ impl Unnester {
         input: &LogicalPlan,
         plan: &LogicalPlan,
     ) -> DfResult<(LogicalPlan, Vec<Column>, Vec<Column>)> {
+        let plan = &with_early_conditions(plan.clone())?;
         let outer = outer_columns_of(plan)?;
         let columns: Vec<Column> = outer.iter().map(|(_, column)| column.clone()).collect();
         if columns.is_empty() {

@@ -6,13 +6,15 @@
 
 use crate::plan::semantics::materialize::is_self_contained;
 use crate::plan::unnest::short_circuit::smallest_subplan_for_columns;
+use crate::plan::unnest::simple::as_uncorrelated_in;
 use crate::plan::unnest::{Unnester, column_exprs};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, LogicalPlanBuilder, WindowFrameUnits};
-use generics::Tree;
+use generics::Plan;
 use model::{Code, Error};
 use sql_functions::errors::to_datafusion_error;
 use std::collections::HashSet;
@@ -82,6 +84,7 @@ fn instability(node: &LogicalPlan) -> Instability {
         }
     }
     let is_unstable = |expr: &Expr| expr.column_refs().into_iter().any(|column| found.columns.contains(column));
+    found.rows |= has_unstable_subquery(node);
     found.rows |= match node {
         LogicalPlan::Filter(_) | LogicalPlan::Join(_) | LogicalPlan::Unnest(_) => {
             !found.columns.is_empty() && node.expressions().iter().any(is_unstable)
@@ -95,6 +98,15 @@ fn instability(node: &LogicalPlan) -> Instability {
     found.columns.extend(computed);
     found.columns.retain(|column| node.schema().has_column(column));
     found
+}
+
+/// Whether a node is a filter that still has a subquery, whose rows may differ.
+fn has_unstable_subquery(node: &LogicalPlan) -> bool {
+    let LogicalPlan::Filter(filter) = node else { return false };
+    split_conjunction(&filter.predicate).into_iter().filter_map(as_uncorrelated_in).any(|membership| {
+        let found = instability(&membership.subquery.subquery);
+        found.rows || !found.columns.is_empty()
+    })
 }
 
 /// Whether a plan has an unstable node above its first join or union. A recursive query counts as one node.
@@ -119,11 +131,12 @@ impl Unnester {
             return Ok(());
         }
         // The filters and projections above an unstable node leave fewer values to keep.
-        let replaced = plan.clone().transform_down(&mut |node| match begins_with_unstable_node(&node)
-            && is_self_contained(&node)?
-        {
-            true => Ok(Transformed::new(self.computed_once(node)?, true, TreeNodeRecursion::Jump)),
-            false => Ok(Transformed::no(node)),
+        let replaced = plan.clone().transform_down_deep(&mut |node| {
+            let is_subquery = matches!(node, LogicalPlan::Subquery(_));
+            match !is_subquery && begins_with_unstable_node(&node) && is_self_contained(&node)? {
+                true => Ok(Transformed::new(self.computed_once(node)?, true, TreeNodeRecursion::Jump)),
+                false => Ok(Transformed::no(node)),
+            }
         })?;
         *plan = replaced.data;
         is_stable(plan).then_some(()).ok_or_else(|| {

@@ -9,6 +9,7 @@
 //! is not filtered out.
 
 use crate::plan::semantics::security_barriers::{self, BarrierSplit};
+use crate::plan::workarounds::inferred_conditions::FallibleInferences;
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
@@ -55,7 +56,12 @@ impl OptimizerRule for GuardedFilterPushdown {
             }
             at = Arc::make_mut(&mut filter.input);
         }
-        self.0.rewrite(plan, config)
+        let inferred = FallibleInferences::of(&plan)?;
+        let pushed = self.0.rewrite(plan, config)?;
+        match inferred {
+            Some(inferred) => pushed.map_data(|plan| inferred.remove_from(plan)),
+            None => Ok(pushed),
+        }
     }
 }
 

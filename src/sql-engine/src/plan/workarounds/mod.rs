@@ -6,6 +6,7 @@ pub mod filter_pushdown;
 pub mod functional_dependencies;
 pub mod grouping_arguments;
 pub mod hide_properties;
+mod inferred_conditions;
 pub mod join_keys;
 pub mod join_order;
 pub mod large_limits;

@@ -16,7 +16,7 @@
 
 use crate::plan::replace::replace_exprs;
 use crate::plan::semantics::materialize::{self, is_self_contained};
-use crate::plan::semantics::security_barriers::may_pass_into;
+use crate::plan::semantics::security_barriers::{group_key, may_pass_into};
 use crate::plan::semantics::shared_values::{has_volatile_subquery, is_volatile};
 use crate::plan::server_calls::{
     columns_read, expr_calls, has_calls, has_effect, is_observable, is_server_call, may_write, plan_calls,
@@ -100,7 +100,7 @@ fn sides_that_take_conditions(join: &Join) -> [bool; 2] {
     [is_kept(JoinType::Left), is_kept(JoinType::Right) && lateral_subquery_of(join).is_none()]
 }
 
-/// Whether the calls of a condition can be made on the left side of a lateral join, which is `join` or below it.
+/// Whether a condition with calls or subqueries can be evaluated on the left side of a lateral join, which is `join` or below it.
 fn precedes_lateral(condition: &Expr, join: &Join) -> bool {
     let [takes_left, takes_right] = sides_that_take_conditions(join);
     let side = match (takes_left && reads_only(condition, &join.left), takes_right) {
@@ -114,6 +114,7 @@ fn precedes_lateral(condition: &Expr, join: &Join) -> bool {
                 && !expr_calls(condition, is_observable)
                 && !has_volatile_subquery(condition)
                 && !condition.contains_outer()
+                && columns_read(condition).is_ok_and(|read| !read.is_empty())
                 && is_self_contained(&join.left).unwrap_or(false);
         }
         (true, _) => &join.left,
@@ -145,11 +146,13 @@ fn passes(condition: &Expr, node: &LogicalPlan) -> bool {
         LogicalPlan::Unnest(unnest) => columns
             .into_iter()
             .all(|column| unnest.input.schema().has_column(column) && !unnest.exec_columns.contains(column)),
-        LogicalPlan::Union(_) | LogicalPlan::Distinct(Distinct::All(_)) => true,
+        // The copies of a subquery could find different rows.
+        LogicalPlan::Union(_) => !has_subquery(condition),
+        LogicalPlan::Distinct(Distinct::All(_)) => true,
         // The groups would be computed again for each outer row.
         _ if condition.contains_outer() => false,
         LogicalPlan::Aggregate(groups) if !matches!(groups.group_expr[..], [] | [Expr::GroupingSet(_)]) => {
-            let key = |column| groups.group_expr.get(groups.schema.maybe_index_of_column(column)?);
+            let key = |column| group_key(groups, groups.schema.maybe_index_of_column(column)?);
             columns.into_iter().all(|column| key(column).is_some_and(can_be_copied))
         }
         LogicalPlan::Window(window) => window.window_expr.iter().all(|call| {
@@ -174,7 +177,7 @@ pub fn in_terms_of_input(expr: Expr, node: &LogicalPlan, input: &LogicalPlan) ->
         let at = node.schema().maybe_index_of_column(part.try_as_col()?)?;
         match node {
             LogicalPlan::Projection(list) => Some(list.expr[at].clone().unalias()),
-            LogicalPlan::Aggregate(groups) => Some(groups.group_expr.get(at)?.clone().unalias()),
+            LogicalPlan::Aggregate(groups) => Some(group_key(groups, at)?.clone().unalias()),
             LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
                 Some(Expr::Column(input.schema().qualified_field(at).into()))
             }
@@ -187,6 +190,15 @@ fn reads_only(expr: &Expr, side: &LogicalPlan) -> bool {
     columns_read(expr).is_ok_and(|read| read.iter().all(|column| side.schema().has_column(column)))
 }
 
+/// Whether a plain condition should move into a side of a join. A correlated subquery would then also be computed for
+/// the rows that the join removes.
+fn pays_in_side(condition: &Expr, side: &LogicalPlan) -> bool {
+    !has_subquery(condition)
+        || columns_read_by_subqueries(condition).is_ok_and(|read| read.is_empty())
+            && plan_has_subquery(side).unwrap_or(false)
+            && is_self_contained(side).unwrap_or(false)
+}
+
 fn sink_into_join(mut join: Join, conditions: Vec<Expr>) -> DfResult<LogicalPlan> {
     let (columns, is_lateral) = (join.schema.columns(), lateral_subquery_of(&join).is_some());
     let is_inner = join.join_type == JoinType::Inner;
@@ -194,12 +206,16 @@ fn sink_into_join(mut join: Join, conditions: Vec<Expr>) -> DfResult<LogicalPlan
     let own = join.filter.take().map(split_conjunction_owned).unwrap_or_default();
     let (mut on, conditions) = if is_inner { (Vec::new(), [own, conditions].concat()) } else { (own, conditions) };
     let (mut left, mut right, mut held) = (Vec::new(), Vec::new(), Vec::new());
+    let is_above_calls = [&join.left, &join.right].into_iter().any(|side| plan_calls(side, is_server_call));
     for condition in conditions {
         let is_key = is_inner && is_join_key(&condition);
-        let can_move = is_key || is_plain(&condition) || precedes_lateral(&condition, &join);
-        if can_move && takes_left && reads_only(&condition, &join.left) {
+        let goes_into = |side: &LogicalPlan| {
+            let is_plain = is_plain(&condition) && (is_above_calls || pays_in_side(&condition, side));
+            reads_only(&condition, side) && (is_key || is_plain || precedes_lateral(&condition, &join))
+        };
+        if takes_left && goes_into(&join.left) {
             left.push(condition);
-        } else if can_move && takes_right && reads_only(&condition, &join.right) {
+        } else if takes_right && goes_into(&join.right) {
             right.push(condition);
         } else if is_key {
             on.push(condition);

@@ -265,7 +265,13 @@ impl ReadingVisitor for Contents {
                 | Expr::InList { .. }
                 | Expr::IsNull(_)
                 | Expr::IsNotNull(_)
+                | Expr::IsTrue(_)
+                | Expr::IsNotTrue(_)
+                | Expr::IsFalse(_)
+                | Expr::IsNotFalse(_)
                 | Expr::IsDistinctFrom(..)
+                | Expr::IsNotDistinctFrom(..)
+                | Expr::Between { .. }
                 | Expr::UnaryOp { op: UnaryOperator::Not, .. }
                 | Expr::BinaryOp { op: And | Or | Eq | NotEq | Lt | LtEq | Gt | GtEq, .. }
         );

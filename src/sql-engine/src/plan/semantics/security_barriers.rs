@@ -12,8 +12,8 @@ use crate::plan::semantics::set_operations::is_except;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::utils::{conjunction, split_conjunction};
-use datafusion::logical_expr::{Expr, Filter, LogicalPlan, Operator};
+use datafusion::logical_expr::utils::{conjunction, grouping_set_to_exprlist, split_conjunction};
+use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan, Operator};
 use generics::Tree;
 use sql_syntax::SECURITY_BARRIER_ALIAS;
 use std::sync::Arc;
@@ -70,15 +70,18 @@ fn is_safe_column(column: &Column, plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(projection) => stays_leakproof(&projection.expr[at], &projection.input),
         // No condition on the result of an aggregate function is pushed further.
-        LogicalPlan::Aggregate(groups) => {
-            groups.group_expr.get(at).is_none_or(|key| stays_leakproof(key, &groups.input))
-        }
+        LogicalPlan::Aggregate(groups) => group_key(groups, at).is_none_or(|key| stays_leakproof(key, &groups.input)),
         LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => plan.inputs().into_iter().all(by_position),
         _ => {
             let mut inputs = plan.inputs().into_iter().filter(|input| input.schema().has_column(column));
             inputs.all(|input| is_safe_column(column, input))
         }
     }
+}
+
+/// Returns the key in a column of an aggregate's result. A key that is written twice has one column.
+pub fn group_key(groups: &Aggregate, at: usize) -> Option<&Expr> {
+    grouping_set_to_exprlist(&groups.group_expr).ok()?.get(at).copied()
 }
 
 pub fn is_leakproof(expr: &Expr, schema: &DFSchema) -> bool {

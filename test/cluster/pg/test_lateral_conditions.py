@@ -67,6 +67,7 @@ OUTER_QUERIES = [
     "SELECT id, n FROM (SELECT DISTINCT * FROM ({}) s) d WHERE kind = 'list'",
     "SELECT id, n FROM ({} UNION ALL SELECT 9, 'list', 9) u WHERE kind = 'list'",
     "SELECT s.id, n FROM source LEFT JOIN ({}) s ON s.kind = 'list' WHERE source.kind = 'none'",
+    "SELECT s.id, n FROM ({}) s RIGHT JOIN source ON s.kind = source.kind AND s.id IN (1, 3)",
     "SELECT s.id, n FROM source JOIN ({}) s ON s.kind = 'list' AND s.kind = source.kind",
     "SELECT 0, (SELECT sum(n) FROM ({}) s WHERE s.kind = 'list' AND s.kind = source.kind) FROM source",
     "SELECT id, 0 FROM event WHERE id IN (SELECT n FROM ({}) s WHERE kind = 'list')",

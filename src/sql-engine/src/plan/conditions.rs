@@ -26,7 +26,7 @@ use crate::plan::unnest::{columns_read_by_subqueries, has_subquery, lateral_subq
 use datafusion::common::{JoinType, Spans};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, Filter, Join, LogicalPlan, Operator, Subquery};
+use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, Filter, Join, LogicalPlan, Operator, Subquery, lit};
 use datafusion::prelude::ident;
 use generics::Tree;
 use std::sync::Arc;
@@ -199,6 +199,19 @@ fn pays_in_side(condition: &Expr, side: &LogicalPlan) -> bool {
             && is_self_contained(side).unwrap_or(false)
 }
 
+/// Takes out of the ON of an outer join the conditions that only choose rows of its nullable side.
+fn take_conditions_of_side(on: &mut Vec<Expr>, side: &LogicalPlan) -> Vec<Expr> {
+    let is_of_side = |it: &mut Expr| {
+        is_plain(it) && it.any_column_refs() && !it.contains_outer() && reads_only(it, side) && pays_in_side(it, side)
+    };
+    let taken: Vec<Expr> = on.extract_if(.., is_of_side).collect();
+    // An outer join needs a condition.
+    if on.is_empty() && !taken.is_empty() {
+        on.push(lit(true));
+    }
+    taken
+}
+
 fn sink_into_join(mut join: Join, conditions: Vec<Expr>) -> DfResult<LogicalPlan> {
     let (columns, is_lateral) = (join.schema.columns(), lateral_subquery_of(&join).is_some());
     let is_inner = join.join_type == JoinType::Inner;
@@ -222,6 +235,11 @@ fn sink_into_join(mut join: Join, conditions: Vec<Expr>) -> DfResult<LogicalPlan
         } else {
             held.push(condition);
         }
+    }
+    match join.join_type {
+        JoinType::Left if !is_lateral => right.extend(take_conditions_of_side(&mut on, &join.right)),
+        JoinType::Right => left.extend(take_conditions_of_side(&mut on, &join.left)),
+        _ => {}
     }
     let mut sides = [sink(join.left.as_ref().clone(), left)?, sink(join.right.as_ref().clone(), right)?];
     if !is_lateral {

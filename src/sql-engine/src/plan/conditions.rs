@@ -96,8 +96,9 @@ fn is_join_key(condition: &Expr) -> bool {
 
 /// Whether conditions on the result of a join can be those of its left and of its right side.
 fn sides_that_take_conditions(join: &Join) -> [bool; 2] {
-    let is_kept = |side: JoinType| [JoinType::Inner, side].contains(&join.join_type);
-    [is_kept(JoinType::Left), is_kept(JoinType::Right) && lateral_subquery_of(join).is_none()]
+    let takes_right =
+        matches!(join.join_type, JoinType::Inner | JoinType::Right) && lateral_subquery_of(join).is_none();
+    [matches!(join.join_type, JoinType::Inner | JoinType::Left | JoinType::LeftSemi), takes_right]
 }
 
 /// Whether a condition with calls or subqueries can be evaluated on the left side of a lateral join, which is `join` or below it.
@@ -138,6 +139,10 @@ fn passes(condition: &Expr, node: &LogicalPlan) -> bool {
         LogicalPlan::Projection(list) => columns
             .into_iter()
             .all(|column| list.schema.maybe_index_of_column(column).is_some_and(|at| can_be_copied(&list.expr[at]))),
+        // The columns of a recursive query get other qualifiers when its types are coerced.
+        LogicalPlan::SubqueryAlias(alias) if matches!(*alias.input, LogicalPlan::RecursiveQuery(_)) => false,
+        // Without their qualifier, DataFusion would confuse the columns with those of the subquery.
+        LogicalPlan::SubqueryAlias(_) if has_subquery(condition) && !plan_calls(node, is_server_call) => false,
         // PostgreSQL computes all rows of a volatile WITH query.
         LogicalPlan::SubqueryAlias(alias) if alias.alias.table().starts_with(materialize::NAME_PREFIX) => {
             !is_volatile(node) && !plan_calls(node, |call| may_write(call) || has_effect(call))
@@ -155,6 +160,10 @@ fn passes(condition: &Expr, node: &LogicalPlan) -> bool {
             let key = |column| group_key(groups, groups.schema.maybe_index_of_column(column)?);
             columns.into_iter().all(|column| key(column).is_some_and(can_be_copied))
         }
+        LogicalPlan::Distinct(Distinct::On(on)) => columns.into_iter().all(|column| {
+            let item = on.schema.maybe_index_of_column(column).map(|at| on.select_expr[at].clone().unalias());
+            item.is_some_and(|item| on.on_expr.contains(&item) && can_be_copied(&item))
+        }),
         LogicalPlan::Window(window) => window.window_expr.iter().all(|call| {
             let keys = partition_keys(call);
             columns.iter().all(|column| keys.iter().any(|key| key.try_as_col() == Some(column)))
@@ -177,6 +186,7 @@ pub fn in_terms_of_input(expr: Expr, node: &LogicalPlan, input: &LogicalPlan) ->
         let at = node.schema().maybe_index_of_column(part.try_as_col()?)?;
         match node {
             LogicalPlan::Projection(list) => Some(list.expr[at].clone().unalias()),
+            LogicalPlan::Distinct(Distinct::On(on)) => Some(on.select_expr[at].clone().unalias()),
             LogicalPlan::Aggregate(groups) => Some(group_key(groups, at)?.clone().unalias()),
             LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
                 Some(Expr::Column(input.schema().qualified_field(at).into()))

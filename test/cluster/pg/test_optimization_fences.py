@@ -29,7 +29,9 @@ USES = ["WHERE value::int > 5", "WHERE id = 1 AND value::int > 5", "JOIN setting
 def test_a_cast_sees_only_the_result(pair, executor):
     execute_in_both(pair, SCHEMA)
     pair[0].execute(f"SET picodata.executor = {executor}")
-    queries = [f"{fence.format(rows)} {use} ORDER BY 1" for fence, rows, use in itertools.product(FENCES, NUMBERS, USES)]
+    queries = [
+        f"{fence.format(rows)} {use} ORDER BY 1" for fence, rows, use in itertools.product(FENCES, NUMBERS, USES)
+    ]
     assert all(isinstance(outcome(pair[1], query), list) for query in queries)
     assert_same(pair, queries)
 

@@ -180,8 +180,7 @@ REFUSED_WRITES = """
 """
 
 
-@pytest.mark.parametrize("by_hand", [True, False], ids=["by hand", "by picodata"])
-def test_writes_rolled_back_by_a_full_disk_are_not_in_the_columnar_copy(factory, disk, by_hand):
+def start_with_full_disk_and_columnar_copy(factory, disk):
     instance = factory.cluster(1, data_dir=str(disk.path / "data")).start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     for first in range(0, 12_000, 3000):
@@ -193,7 +192,35 @@ def test_writes_rolled_back_by_a_full_disk_are_not_in_the_columnar_copy(factory,
         return instance.call("queries")["instances"][0]["columnar_bytes"] > 0
 
     wait_until(is_copied, "the copy")
+    return instance
+
+
+@pytest.mark.parametrize("by_hand", [True, False], ids=["by hand", "by picodata"])
+def test_writes_rolled_back_by_a_full_disk_are_not_in_the_columnar_copy(factory, disk, by_hand):
+    instance = start_with_full_disk_and_columnar_copy(factory, disk)
     assert instance.eval(REFUSED_WRITES, by_hand, 12_000) == [0, 0]
     disk.free()
     wait_until(lambda: instance.call("crud.update", "t", 7, [["=", "v", 2]]), "writes to be taken again")
     assert instance.sql("SELECT sum(v) FROM t", executor="datafusion") == [[12_001]]
+
+
+# Keeps failing writes in flight, so that Tarantool is often in a cascading rollback. Runs until `is_writing` is false.
+OTHER_REFUSED_WRITES = """
+    local fiber = require('fiber')
+    rawset(_G, 'is_writing', true)
+    for at = 1, 2 do
+        fiber.new(function()
+            while _G.is_writing do
+                pcall(box.space.filler.replace, box.space.filler, {at, string.rep('x', 100)})
+                fiber.yield()
+            end
+        end)
+    end
+"""
+
+
+def test_a_cascading_rollback_leaves_no_row_in_the_columnar_copy(factory, disk):
+    instance = start_with_full_disk_and_columnar_copy(factory, disk)
+    instance.eval(OTHER_REFUSED_WRITES)
+    assert instance.eval(REFUSED_WRITES, True, 12_000) == [0, 0]
+    instance.eval("_G.is_writing = false")

@@ -24,6 +24,8 @@ use tlua::ffi::lua_State;
 
 /// The key of a dummy local record. Committing it waits until all earlier transactions have ended.
 const MARK: &str = "settled";
+/// The pause before a refused `MARK` is written again. Tarantool has no event for the end of a cascading rollback.
+const MARK_RETRY_S: f64 = 0.002;
 
 tx_local! {
     /// The fibers that are within `unseen_by_read_views`.
@@ -37,8 +39,8 @@ tx_local! {
     static FROZEN: RefCell<HashSet<TableId>> = RefCell::default();
     /// A logical clock: counts the reported row changes.
     static CLOCK: Cell<u64> = const { Cell::new(1) };
-    /// The logical time of the last change whose rollback would not fire a trigger. `SETTLED` is the time up to which
-    /// all such changes are committed or rolled back.
+    /// Counts the calls of `mark_external_txns_in_flight`. The transactions in flight at the first `SETTLED` of them
+    /// are all committed or rolled back.
     static UNSETTLED: Cell<u64> = const { Cell::new(0) };
     static SETTLED: Cell<u64> = const { Cell::new(0) };
     static IS_SETTLING: Cell<bool> = const { Cell::new(false) };
@@ -136,12 +138,12 @@ pub fn are_all_rollbacks_tracked() -> bool {
 
 /// Records that transactions begun outside picodata may be in flight.
 pub fn mark_external_txns_in_flight() {
-    UNSETTLED.set(CLOCK.get());
+    UNSETTLED.set(UNSETTLED.get() + 1);
     spawn_external_txn_waiter();
 }
 
 /// Starts a fiber, unless one is running, that waits until the transactions begun outside picodata have committed or
-/// rolled back. The WAL is written in order, so when a transaction of our own ends, all earlier ones have ended too.
+/// rolled back. The WAL is written in order, so it waits by writing a transaction of our own after them.
 pub fn spawn_external_txn_waiter() {
     if are_all_rollbacks_tracked() || IS_SETTLING.replace(true) {
         return;
@@ -164,13 +166,15 @@ pub fn spawn_external_txn_waiter() {
 }
 
 fn settle() -> Result<()> {
-    while !are_all_rollbacks_tracked() {
+    while !are_all_rollbacks_tracked() && !fiber::is_cancelled() {
         let until = UNSETTLED.get();
         let transaction = Transaction::begin()?;
         notes::write_number(MARK, until)?;
-        // Earlier transactions have ended even if this commit fails.
-        let _ = transaction.commit();
-        SETTLED.set(until);
+        if transaction.commit_as_barrier() {
+            SETTLED.set(until);
+        } else {
+            fiber::sleep(MARK_RETRY_S);
+        }
     }
     Ok(())
 }

@@ -2,8 +2,8 @@
 //!
 //! memtx aborts a transaction as soon as its fiber yields, so nothing inside one may wait; only `commit` yields.
 
-use crate::host::error;
 use crate::host::ffi::{self as own, TxnSavepoint};
+use crate::host::{clock, error};
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
 use std::marker::PhantomData;
@@ -105,21 +105,42 @@ impl Transaction {
 
     /// Writes the WAL; yields. After an error nothing of the transaction remains.
     pub fn commit(self) -> Result<()> {
+        if self.try_commit() { Ok(()) } else { Err(report_failed_commit()) }
+    }
+
+    /// Commits a write whose purpose is to wait for the WAL. Returns whether all earlier transactions have ended.
+    ///
+    /// They have if the write reached the WAL thread, even if it failed there. But during a cascading rollback
+    /// Tarantool refuses new writes while the rows of earlier ones are still in memory.
+    #[must_use]
+    pub fn commit_as_barrier(self) -> bool {
+        let began_s = clock::now_s();
+        if self.try_commit() {
+            return true;
+        }
+        // Tarantool 2.6 refuses without a yield, so the event loop's time stands still. Later versions may first wait
+        // for room in the WAL's queue, but tell the cause.
+        let has_reached_wal = clock::now_s() > began_s && error::last_number() != error::ROLLED_BACK;
+        report_failed_commit();
+        has_reached_wal
+    }
+
+    fn try_commit(self) -> bool {
         forget_open(self.id);
         std::mem::forget(self);
-        // SAFETY: as above; Tarantool ends the transaction in either case.
-        match unsafe { ffi::box_txn_commit() } {
-            0 => Ok(()),
-            _ => {
-                let (error, number) = (error::last(), error::last_number());
-                // The changes of a transaction that was aborted by a yield were never visible.
-                if number != ENDED_BY_YIELD {
-                    ON_FAILED_COMMIT.get()(&error);
-                }
-                Err(error)
-            }
-        }
+        // SAFETY: as in `begin`; Tarantool ends the transaction in either case.
+        unsafe { ffi::box_txn_commit() == 0 }
     }
+}
+
+/// Runs the callback for the commit that has just failed, and returns its error.
+fn report_failed_commit() -> Error {
+    let (error, number) = (error::last(), error::last_number());
+    // The changes of a transaction that was aborted by a yield were never visible.
+    if number != ENDED_BY_YIELD {
+        ON_FAILED_COMMIT.get()(&error);
+    }
+    error
 }
 
 /// A savepoint in the running fiber's transaction, for code that runs inside a transaction that other code began. It

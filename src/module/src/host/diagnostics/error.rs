@@ -14,7 +14,7 @@ const TEXT_BYTES_MAX: usize = 511;
 const MEMORY: u32 = Host::MemoryIssue as u32;
 const WAL_IO: u32 = Host::WalIo as u32;
 /// A write that was rolled back because an earlier one failed on a full disk. The crate uses the code's older name.
-const ROLLED_BACK: u32 = Host::CheckpointRollback as u32;
+pub const ROLLED_BACK: u32 = Host::CheckpointRollback as u32;
 
 tx_local! {
     /// The instance name and data folder, appended to disk errors because those are also read on other machines.

@@ -54,7 +54,7 @@ pub mod planning {
     pub use crate::plan::semantics::evaluation_order::guard_with_case;
     pub use crate::plan::semantics::materialize::{NAME_PREFIX as MATERIALIZED_PREFIX, is_self_contained};
     pub use crate::plan::server_calls::sited::{call_with_effect, depends_on_row_order};
-    pub use crate::plan::unnest::{PARTIAL_FUNCTION, PARTIAL_FUNCTION_OR_NULL, outer_columns_of};
+    pub use crate::plan::unnest::{PARTIAL_FUNCTION, PARTIAL_FUNCTION_OR_NULL, TOTAL_FUNCTION, outer_columns_of};
     pub use crate::planner::Planner;
     pub use crate::resolve::{MergedColumn, MergedColumns};
 }

@@ -212,7 +212,7 @@ impl Engine {
         }
     }
 
-    /// Lets another planner take the callers that it serves. So far only tests do.
+    /// Lets another planner take the callers that it serves.
     pub fn with_planner(self, planner: Arc<dyn crate::planner::Planner>) -> Self {
         Self { session: Session::with_planner(Some(planner)), ..self }
     }

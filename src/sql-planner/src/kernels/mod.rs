@@ -94,7 +94,7 @@ impl ScalarUDFImpl for Kernel {
     fn name(&self) -> &str {
         match self {
             Self::Tree => sql_engine::planning::PARTIAL_FUNCTION,
-            Self::TotalTree => "evaluate_total",
+            Self::TotalTree => sql_engine::planning::TOTAL_FUNCTION,
             Self::DecimalAdd => "exact_add",
             Self::DecimalSubtract => "exact_subtract",
             Self::DecimalMultiply => "exact_multiply",

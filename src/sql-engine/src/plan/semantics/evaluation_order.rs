@@ -17,7 +17,7 @@ use generics::{Plan, Tree};
 use std::sync::Arc;
 
 /// Functions that never fail, whatever their arguments.
-pub const INFALLIBLE_FUNCTIONS: [&str; 21] = [
+pub const INFALLIBLE_FUNCTIONS: [&str; 24] = [
     "apart",
     "as_written",
     "btrim",
@@ -28,6 +28,9 @@ pub const INFALLIBLE_FUNCTIONS: [&str; 21] = [
     "date_part",
     "date_trunc",
     "evaluate_or_null",
+    "exact_add",
+    "exact_multiply",
+    "exact_subtract",
     "greatest",
     "json_part",
     "json_part_text",
@@ -43,7 +46,12 @@ pub const INFALLIBLE_FUNCTIONS: [&str; 21] = [
 
 /// Whether an expression may raise an error for some row.
 pub fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
-    let is_risky = |part: &Expr| match part {
+    expr.exists(&mut |part| Ok(may_fail_by_itself(part, schema))).unwrap_or(true)
+}
+
+/// Like `may_fail`, without looking at the operands.
+pub fn may_fail_by_itself(part: &Expr, schema: &DFSchema) -> bool {
+    match part {
         Expr::BinaryExpr(BinaryExpr { op, .. }) => !op.supports_propagation() && !op.is_logic_operator(),
         Expr::Cast(Cast { expr, field }) => {
             !expr.get_type(schema).is_ok_and(|from| can_represent(field.data_type(), &from))
@@ -51,8 +59,7 @@ pub fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
         Expr::ScalarFunction(ScalarFunction { func, .. }) => !INFALLIBLE_FUNCTIONS.contains(&func.name()),
         Expr::Negative(_) => true,
         _ => false,
-    };
-    expr.exists(&mut |part| Ok(is_risky(part))).unwrap_or(true)
+    }
 }
 
 /// Whether type `ty` can represent every value of type `from`.

@@ -57,7 +57,7 @@ pub use outer_types::refresh_outer_types;
 use push::{DecorrelatedPlan, DistinctOuterValues};
 use short_circuit::InputWithSubqueries;
 pub use short_circuit::{ShortCircuit, has_fallible_expr};
-pub use simple::{PARTIAL_FUNCTION, PARTIAL_FUNCTION_OR_NULL, has_subquery};
+pub use simple::{PARTIAL_FUNCTION, PARTIAL_FUNCTION_OR_NULL, TOTAL_FUNCTION, has_subquery};
 use sql_functions::errors::to_datafusion_error;
 use sql_functions::functions::array_digest::digest_of_array;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Restricts a subquery to the outer rows that need it. In `CASE WHEN t.a <> 0 THEN (SELECT 1 / t.a) END`, the subquery
 //! is computed only for rows where the condition holds, so that it does not fail for the others.
 
-use crate::plan::semantics::evaluation_order::{guard_with_case, may_fail};
+use crate::plan::semantics::evaluation_order::{guard_with_case, may_fail, may_fail_by_itself};
 use crate::plan::semantics::shared_values::is_volatile;
-use crate::plan::unnest::{PARTIAL_FUNCTION, Unnester, has_subquery, outer_names_of, subquery_of};
+use crate::plan::unnest::{PARTIAL_FUNCTION, TOTAL_FUNCTION, Unnester, has_subquery, outer_names_of, subquery_of};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, JoinType};
@@ -135,22 +135,38 @@ impl Unnester {
     fn infallible_conjunction(&self, conditions: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
         let mut usable = Vec::new();
         for condition in conditions {
-            let condition = condition
-                .clone()
-                .transform_up(&mut |part| match (part, &self.or_null) {
-                    (Expr::ScalarFunction(call), Some(or_null)) if call.name() == PARTIAL_FUNCTION => {
-                        Ok(Transformed::yes(or_null.call(call.args)))
-                    }
-                    (other, _) => Ok(Transformed::no(other)),
-                })?
-                .data;
+            let condition = condition.clone().transform_up(&mut |part| self.without_error(part, schema))?.data;
             let is_boolean = condition.get_type(schema).is_ok_and(|ty| ty == DataType::Boolean);
-            if is_boolean && !condition.is_volatile() && !may_fail(&condition, schema) {
+            let is_risky = |part: &Expr| may_fail_by_itself(part, schema) && !is_unchecked(part, schema);
+            if is_boolean && !condition.is_volatile() && !condition.exists(&mut |part| Ok(is_risky(part)))? {
                 usable.push(condition);
             }
         }
         Ok(conjunction(usable))
     }
+
+    /// Replaces a call with one that gives some value where the call would fail.
+    fn without_error(&self, expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
+        let Expr::ScalarFunction(call) = &expr else { return Ok(Transformed::no(expr)) };
+        let operator = match (call.name(), &self.or_null) {
+            (PARTIAL_FUNCTION | TOTAL_FUNCTION, Some(or_null)) => {
+                return Ok(Transformed::yes(or_null.call(call.args.clone())));
+            }
+            ("integer_add" | "float_add", _) => Operator::Plus,
+            ("integer_subtract" | "float_subtract", _) => Operator::Minus,
+            ("integer_multiply" | "float_multiply", _) => Operator::Multiply,
+            _ => return Ok(Transformed::no(expr)),
+        };
+        let (Ok(ty), [left, right]) = (expr.get_type(schema), &call.args[..]) else { return Ok(Transformed::no(expr)) };
+        let [left, right] = [left, right].map(|operand| operand.clone().cast_to(&ty, schema));
+        Ok(Transformed::yes(binary_expr(left?, operator, right?)))
+    }
+}
+
+/// DataFusion's own operators on integers and floats do not fail on an overflow.
+fn is_unchecked(expr: &Expr, schema: &DFSchema) -> bool {
+    matches!(expr, Expr::BinaryExpr(BinaryExpr { op: Operator::Plus | Operator::Minus | Operator::Multiply, .. }))
+        && expr.get_type(schema).is_ok_and(|ty| ty.is_integer() || ty.is_floating())
 }
 
 /// Returns the rows of `input` for which a subquery must be computed, with at least the columns in `read`.

@@ -15,6 +15,8 @@ use std::collections::HashSet;
 pub const PARTIAL_FUNCTION: &str = "evaluate";
 /// The same function, with NULL in place of an error.
 pub const PARTIAL_FUNCTION_OR_NULL: &str = "evaluate_or_null";
+/// The same function, for anything that fails at most by an overflow.
+pub const TOTAL_FUNCTION: &str = "evaluate_total";
 
 /// Whether an expression contains a subquery.
 pub fn has_subquery(expr: &Expr) -> bool {

@@ -31,12 +31,9 @@ pub struct BinderPlanner {
 }
 
 impl BinderPlanner {
-    /// Plans all queries of PostgreSQL's clients.
+    /// Plans all queries of the callers whose schema `uses_binder`.
     pub const FOR_THE_PORT: Self = Self {
-        style: |schema| {
-            let client = schema.client_session().filter(|_| schema.uses_binder());
-            client.map(|client| client.variables().current().style())
-        },
+        style: |schema| schema.uses_binder().then(|| schema.style()),
         outputs: results::convert_to_column_types,
     };
 

@@ -15,6 +15,8 @@ from harness.instance import ROOT
 PROGRAM = ROOT / "build" / "bind"
 # With these variables, a cluster's PostgreSQL port uses the engine's own passes.
 WITHOUT_BINDER = {"PICODATA_FORMAT": "21"}
+# With these, IPROTO and Lua use the binder too.
+BINDER_FOR_ALL = {"PICODATA_BINDER_FOR_ALL": "1"}
 
 
 class Answer(NamedTuple):
@@ -122,3 +124,13 @@ def reference_server(dsn=None):
             stack.callback(server.stop)
             connection = server.start().connect()
         yield Reference(stack.enter_context(connection))
+
+
+def answer_as_text(connection, text):
+    """The SQLSTATE, or the name and the OID of each column and the text of each value."""
+    found = connection.pgconn.exec_(text.encode())
+    if not found.nfields:
+        return found.error_field(ord("C"))
+    columns = range(found.nfields)
+    rows = [[found.get_value(row, at) for at in columns] for row in range(found.ntuples)]
+    return [(found.fname(at), found.ftype(at)) for at in columns], rows

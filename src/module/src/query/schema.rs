@@ -29,7 +29,10 @@ use postgres::variables::{TypedVariables, split_names};
 use sql::cluster::{BucketRange, OwnedRange, PathOverrides, Schema, SystemColumns, SystemRows, TypeInference};
 use sql::front::definitions::Definitions;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError, RwLock};
+
+/// Set by tests that measure what the binder would change for IPROTO and Lua.
+static BINDS_FOR_ALL_CALLERS: LazyLock<bool> = LazyLock::new(|| std::env::var_os("PICODATA_BINDER_FOR_ALL").is_some());
 
 /// A version of the catalog, seen from this instance.
 #[derive(Clone, Debug)]
@@ -588,7 +591,7 @@ impl Schema for CatalogSchema {
     }
 
     fn uses_binder(&self) -> bool {
-        self.client.is_some() && self.state.format >= catalog::op::FORMAT_WITH_BINDER
+        (self.client.is_some() || *BINDS_FOR_ALL_CALLERS) && self.state.format >= catalog::op::FORMAT_WITH_BINDER
     }
 
     fn supports_wide_numbers(&self) -> bool {

@@ -16,6 +16,7 @@ pub const C_COLLATION: u32 = 950;
 pub const COLLATIONS: [(u32, &str); 3] = [(DEFAULT_COLLATION, "default"), (C_COLLATION, "C"), (951, "POSIX")];
 pub const TABLESPACES: [(u32, &str); 2] = [(1663, "pg_default"), (1664, "pg_global")];
 pub const INTERNAL_LANGUAGE: u32 = 12;
+pub const LANGUAGES: [Language; 3] = [Language::Sql, Language::Plpgsql, Language::Lua];
 
 /// The encodings in the order of their numbers.
 pub const ENCODINGS: &str = "SQL_ASCII EUC_JP EUC_CN EUC_KR EUC_TW EUC_JIS_2004 UTF8 MULE_INTERNAL LATIN1 LATIN2 \

@@ -14,6 +14,7 @@
 //! | `triggers` | the SQL text of triggers |
 //! | `dependents` | the statements that recreate a table's grants, foreign keys, views and triggers |
 //! | `named_objects` | the relations and routines that a stored SQL text names |
+//! | `identities` | the names of objects, by their catalogs and OIDs |
 //! | `comments` | the comments on objects, by their OIDs |
 //! | `privileges` | rights in PostgreSQL's terms |
 //! | `sequences` | the position of a sequence, which a query reads like a table |
@@ -28,6 +29,7 @@ mod comments;
 mod definitions;
 pub mod dependents;
 pub mod functions;
+mod identities;
 pub mod indexes;
 mod named_objects;
 pub mod names;

@@ -61,6 +61,23 @@ fn acl_name(name: &str) -> String {
     }
 }
 
+pub(crate) fn unknown_privilege_error(written: &str) -> Error {
+    Error::new(Code::Argument, format!("unrecognized privilege type: \"{written}\""))
+}
+
+/// Reads a list such as `SELECT, UPDATE WITH GRANT OPTION`. Returns each privilege, and whether it has that option.
+///
+/// Errors: `Argument` for a privilege that is not known.
+pub(crate) fn parse_privileges<'k>(list: &str, known: &[&'k str]) -> Result<Vec<(&'k str, bool)>> {
+    let parse = |written: &str| {
+        let upper = written.to_ascii_uppercase();
+        let (name, passes_on) = upper.strip_suffix(" WITH GRANT OPTION").map_or((&*upper, false), |name| (name, true));
+        let name = known.iter().find(|known| **known == name).ok_or_else(|| unknown_privilege_error(written))?;
+        Ok((*name, passes_on))
+    };
+    list.split(',').map(str::trim).map(parse).collect()
+}
+
 /// The privileges on an object: the owner's, those that everybody has by default, and the granted ones.
 pub(crate) fn grants(access: &Access, object: &Object) -> Vec<Grant> {
     let rights = applicable(object);
@@ -105,9 +122,14 @@ impl Catalog {
             "p" => (false, "sA".to_owned()),
             _ => return Err(Error::new(Code::Argument, format!("unrecognized kind of object: \"{kind:.8}\""))),
         };
-        let owner = self.role(owner).map_or_else(|| owner.to_string(), |role| acl_name(&role.name));
+        let owner = self.acl_name_of(owner);
         let grantees = is_public.then_some("").into_iter().chain([owner.as_str()]);
         Ok(grantees.map(|grantee| format!("{grantee}={held}/{owner}")).collect())
+    }
+
+    /// Prints a role as in an access control list, or its OID if there is no such role.
+    pub(crate) fn acl_name_of(&self, oid: u32) -> String {
+        self.role(oid).map_or_else(|| oid.to_string(), |role| acl_name(&role.name))
     }
 
     /// All roles but `public`, which PostgreSQL does not list.
@@ -182,18 +204,13 @@ impl Catalog {
         by: &Identity,
         object: Option<&Object>,
         list: &str,
-        known: &str,
+        known: &[&str],
     ) -> Result<bool> {
         let is_owner = by.is_admin() || object.is_some_and(|object| by.has_role(access.owner(object)));
         let rights = object.map_or(Rights::SELECT, |object| access.rights(by, object));
         let grants = object.map_or_else(Vec::new, |object| grants(access, object));
         let mut has_any = false;
-        for written in list.split(',').map(str::trim) {
-            let upper = written.to_ascii_uppercase();
-            let (name, passes_on) = upper.strip_suffix(" WITH GRANT OPTION").map_or((&*upper, false), |n| (n, true));
-            if !known.split(' ').any(|known| known == name) {
-                return Err(Error::new(Code::Argument, format!("unrecognized privilege type: \"{written}\"")));
-            }
+        for (name, passes_on) in parse_privileges(list, known)? {
             let may_grant = |right| grants.iter().any(|g| by.has_role(g.grantee) && g.held.grantable.has(right));
             has_any |= match Rights::from_name(name) {
                 Some(right) if !passes_on => rights.has(right),

@@ -26,6 +26,11 @@ impl Catalog {
         self.path.temporary().filter(|_| schema == temporary::ALIAS).unwrap_or(schema)
     }
 
+    /// The reverse of `unaliased`.
+    pub(crate) fn aliased<'a>(&self, schema: &'a str) -> &'a str {
+        if self.path.temporary() == Some(schema) { temporary::ALIAS } else { schema }
+    }
+
     pub(crate) fn is_other_temporary_schema(&self, schema: &str) -> bool {
         temporary::is_temporary_schema(schema) && self.path.temporary() != Some(schema)
     }
@@ -56,8 +61,7 @@ impl Catalog {
 
     /// Prints a stored name with its schema, which is `pg_temp` for the session's temporary one.
     pub(crate) fn qualified_name(&self, stored: &str) -> String {
-        let schema = self.schema_of(stored);
-        let schema = if self.path.temporary() == Some(schema) { temporary::ALIAS } else { schema };
+        let schema = self.aliased(self.schema_of(stored));
         format!("{}.{}", identifier(schema), identifier(self.bare_name(stored)))
     }
 

@@ -5,7 +5,7 @@ use crate::relations::{self, Relation};
 use crate::rows::{self, CacheScope};
 use catalog::{Identity, State};
 use model::namespace::SearchPath;
-use model::{Column, PasswordVerifier, Result, Table, TableId, Value, View};
+use model::{Code, Column, Error, PasswordVerifier, Result, Table, TableId, Value, View};
 use postgres::oids;
 use postgres::types::Type;
 use std::any::Any;
@@ -115,6 +115,12 @@ pub(crate) struct Attribute<'a> {
     pub column: Option<&'a Column>,
 }
 
+impl Attribute<'_> {
+    pub fn is_dropped(&self) -> bool {
+        self.column.is_some_and(|column| column.hidden)
+    }
+}
+
 impl Catalog {
     /// Opens the catalog for one statement. This takes time in proportion to the size of the schema, so it must not be
     /// called on the tx thread.
@@ -216,6 +222,13 @@ impl Catalog {
     /// The comment on a table, or on the column at a stored position.
     pub(crate) fn comment(&self, table: &Table, position: Option<usize>) -> Option<&str> {
         Some(self.state.schema.comments.get(&table.id)?.get(&position.map_or(0, |at| at + 1))?)
+    }
+
+    /// Errors: `NoSuchColumn`.
+    pub(crate) fn attribute_number(&self, class: &Class, name: &str) -> Result<i16> {
+        let found = self.attributes(class).into_iter().find(|it| it.name == name && !it.is_dropped());
+        let message = || format!("column \"{name}\" of relation \"{}\" does not exist", class.name);
+        found.map(|attribute| attribute.number).ok_or_else(|| Error::new(Code::NoSuchColumn, message()))
     }
 
     pub(crate) fn attributes<'a>(&self, class: &'a Class) -> Vec<Attribute<'a>> {

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 
-/// How much of a statement's text is kept, as with PostgreSQL's default `track_activity_query_size`.
+/// How much of a statement's text other sessions see, as with PostgreSQL's default `track_activity_query_size`.
 const QUERY_BYTES_MAX: usize = 1_023;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,6 +55,8 @@ pub struct Activity {
 #[derive(Debug, Default)]
 struct Shared {
     progress: ActivitySnapshot,
+    /// The part of the running statement's text that `progress` lacks.
+    rest_of_query: String,
     is_cancelled: bool,
     termination: Option<Error>,
     /// Wakes the connection's task, which is the only one that awaits termination.
@@ -73,9 +75,12 @@ impl Default for Activity {
 impl Activity {
     /// Records that the session begins, or continues, to work on a statement.
     pub fn begin_statement(&self, text: &str) {
-        let (now_us, progress) = (now_us(), &mut self.lock().progress);
+        let (shown, rest) = text.split_at(text.floor_char_boundary(QUERY_BYTES_MAX));
+        let (now_us, rest, mut shared) = (now_us(), rest.to_owned(), self.lock());
+        shared.rest_of_query = rest;
+        let progress = &mut shared.progress;
         progress.query.clear();
-        progress.query.push_str(&text[..text.floor_char_boundary(QUERY_BYTES_MAX)]);
+        progress.query.push_str(shown);
         progress.transaction_start_us.get_or_insert(now_us);
         (progress.state, progress.query_start_us, progress.state_change_us) =
             (SessionState::Active, Some(now_us), now_us);
@@ -84,7 +89,7 @@ impl Activity {
     /// Records that the session waits for its client's next command.
     pub fn become_idle(&self, state: SessionState) {
         let mut shared = self.lock();
-        shared.is_cancelled = false;
+        (shared.is_cancelled, shared.rest_of_query) = (false, String::new());
         let progress = &mut shared.progress;
         if progress.state != state {
             (progress.state, progress.state_change_us) = (state, now_us());
@@ -97,6 +102,12 @@ impl Activity {
     /// The value of `statement_timestamp()`.
     pub fn statement_start_us(&self) -> i64 {
         self.lock().progress.query_start_us.unwrap_or_else(now_us)
+    }
+
+    /// The value of `current_query()`.
+    pub fn statement(&self) -> String {
+        let shared = self.lock();
+        [&*shared.progress.query, &shared.rest_of_query].concat()
     }
 
     pub fn progress(&self) -> ActivitySnapshot {

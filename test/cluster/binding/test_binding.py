@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from binding import entries, queries, writes
+from binding import entries, manual, queries, writes
 from binding.comparison import ACCEPTED, INTERNAL, OTHER_VALUE, SAME, Comparison
 from binding.fuzz import RECORDED
 from binding.servers import Binder, Reference, reference_server
@@ -20,6 +20,15 @@ KNOWN_ENTRIES = {
     *(f"{name}(int2vector,int2vector): not in PostgreSQL" for name in ["=", "<>"]),
     # The functions behind the casts to a precision.
     *(f"{name}({name},int4): missing" for name in ["interval", "time", "timestamp", "timestamptz"]),
+}
+DOCUMENTED_WITHOUT_ENTRY = {
+    # The binder has its own forms for these.
+    *(f"{name}(any)" for name in ["cume_dist", "dense_rank", "percent_rank", "rank"]),
+    *(f"text({name})" for name in ["bool", "bpchar", "char", "inet", "name"]),
+    "pg_get_keywords()",
+    # These are missing.
+    "pg_get_catalog_foreign_keys()",
+    "pg_settings_get_flags(text)",
 }
 # In the first, UNION may return 2 or 2.00. In the others, the usual front end stores another type or padding.
 OTHER_RESULTS = {"e071", "array_columns", "precedence", "row_assignments"}
@@ -53,6 +62,14 @@ def check(tally, same_share=1):
 
 def test_the_table_is_that_of_postgresql(expressions):
     assert set(entries.differences(expressions.binder, expressions.reference)) == KNOWN_ENTRIES
+
+
+def test_the_functions_of_the_manual_have_entries(expressions):
+    documented = manual.overloads(expressions.reference)
+    missing = manual.missing(expressions.binder, documented)
+    assert len(documented) > 500
+    assert missing.pop(None) == DOCUMENTED_WITHOUT_ENTRY
+    assert missing.keys() == manual.FEATURES.keys()
 
 
 @pytest.mark.parametrize("path", RECORDED, ids=lambda path: path.stem)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from binding.servers import answer_as_text
 from harness import pg
 
 OBJECTS = [
@@ -81,19 +82,9 @@ def sessions(shared_factory, server):
         yield ours, theirs
 
 
-def answer(connection, text):
-    """The SQLSTATE, or the name and the OID of each column and the text of each value."""
-    found = connection.pgconn.exec_(text.encode())
-    if not found.nfields:
-        return found.error_field(ord("C"))
-    columns = range(found.nfields)
-    rows = [[found.get_value(row, at) for at in columns] for row in range(found.ntuples)]
-    return [(found.fname(at), found.ftype(at)) for at in columns], rows
-
-
 @pytest.mark.parametrize("group", QUERIES)
 def test_answers_are_those_of_postgresql(sessions, group):
-    answers = {text: [answer(connection, text) for connection in sessions] for text in QUERIES[group]}
+    answers = {text: [answer_as_text(connection, text) for connection in sessions] for text in QUERIES[group]}
     assert not {text: pair for text, pair in answers.items() if pair[0] != pair[1]}
     assert all(isinstance(theirs, bytes) == (group == "errors") for _, theirs in answers.values()), answers
 

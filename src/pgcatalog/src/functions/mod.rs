@@ -1,6 +1,10 @@
 //! The catalog functions. Each takes values and returns one; the SQL engine calls it for each row.
 
+mod acl_items;
+mod addresses;
 mod descriptions;
+mod index_properties;
+mod records;
 mod rights;
 mod sizes;
 
@@ -52,6 +56,16 @@ const MAYBE_PRETTY: Signatures = &[&[OID], &[OID, BOOL]];
 /// An optional role, an object and a list of privileges. Roles and objects are names or OIDs.
 const OF_PRIVILEGES: Signatures = &[&[TEXT, TEXT], &[OID, TEXT], &[NAME, TEXT, TEXT], &[NAME, OID, TEXT]];
 const OF_COLUMN_PRIVILEGES: Signatures = &[&[TEXT, TEXT, TEXT], &[NAME, TEXT, TEXT, TEXT]];
+/// A catalog, an OID in it, and the number of a column or 0.
+const BY_ADDRESS: Signatures = &[&[OID, OID, INT4]];
+
+/// The functions whose results have several columns. They return the text of a record, or of an array of records.
+pub static RECORD_FUNCTIONS: &[Function] = &[
+    function("aclexplode", &[&[Type::ACLITEM_ARRAY]], TEXT, acl_items::explode),
+    function("pg_get_object_address", &[&[TEXT, Type::TEXT_ARRAY, Type::TEXT_ARRAY]], TEXT, addresses::address),
+    function("pg_identify_object", BY_ADDRESS, TEXT, addresses::identify),
+    function("pg_identify_object_as_address", BY_ADDRESS, TEXT, addresses::names),
+];
 
 /// `name[n]`, which has no name in SQL.
 pub static NAME_SUBSCRIPT: Function = function("name_subscript", &[&[NAME, INT4]], Type::CHAR, byte_of_name);
@@ -66,10 +80,23 @@ pub static FUNCTIONS: &[Function] = &[
     function("has_any_column_privilege", OF_PRIVILEGES, BOOL, rights::has_any_column_privilege),
     function("has_column_privilege", OF_COLUMN_PRIVILEGES, BOOL, rights::has_column_privilege),
     function("has_database_privilege", OF_PRIVILEGES, BOOL, rights::has_database_privilege),
+    function("has_foreign_data_wrapper_privilege", OF_PRIVILEGES, BOOL, |call| {
+        rights::has_superusers_privilege(call, "pg_foreign_data_wrapper", "foreign-data wrapper", "USAGE")
+    }),
     function("has_function_privilege", OF_PRIVILEGES, BOOL, rights::has_function_privilege),
+    function("has_language_privilege", OF_PRIVILEGES, BOOL, rights::has_language_privilege),
+    function("has_parameter_privilege", &[&[TEXT, TEXT], &[NAME, TEXT, TEXT]], BOOL, rights::has_parameter_privilege),
     function("has_schema_privilege", OF_PRIVILEGES, BOOL, rights::has_schema_privilege),
     function("has_sequence_privilege", OF_PRIVILEGES, BOOL, rights::has_sequence_privilege),
+    function("has_server_privilege", OF_PRIVILEGES, BOOL, |call| {
+        rights::has_superusers_privilege(call, "pg_foreign_server", "server", "USAGE")
+    }),
     function("has_table_privilege", OF_PRIVILEGES, BOOL, rights::has_table_privilege),
+    function("has_tablespace_privilege", OF_PRIVILEGES, BOOL, |call| {
+        rights::has_superusers_privilege(call, "pg_tablespace", "tablespace", "CREATE")
+    }),
+    function("has_type_privilege", OF_PRIVILEGES, BOOL, rights::has_type_privilege),
+    function("makeaclitem", &[&[OID, OID, TEXT, BOOL]], Type::ACLITEM, acl_items::make),
     function("obj_description", &[&[OID], &[OID, NAME]], TEXT, describe::object_comment),
     function("oidvectortypes", &[&[Type::OIDVECTOR]], TEXT, describe::oid_vector_types),
     function("pg_char_to_encoding", &[&[NAME]], INT4, encoding_number),
@@ -77,6 +104,7 @@ pub static FUNCTIONS: &[Function] = &[
     function("pg_column_is_updatable", &[&[CLASS, Type::INT2, BOOL]], BOOL, is_column_updatable),
     function("pg_conversion_is_visible", BY_OID, BOOL, no_such_object),
     function("pg_database_size", &[&[NAME], &[OID]], INT8, sizes::database_size),
+    function("pg_describe_object", BY_ADDRESS, TEXT, addresses::describe),
     function("pg_encoding_to_char", &[&[INT4]], NAME, encoding_name),
     function("pg_function_is_visible", BY_OID, BOOL, is_function_visible),
     function("pg_get_constraintdef", MAYBE_PRETTY, TEXT, describe::constraint_definition),
@@ -90,9 +118,11 @@ pub static FUNCTIONS: &[Function] = &[
     function("pg_get_function_sqlbody", BY_OID, TEXT, describe::standard_body),
     function("pg_get_functiondef", BY_OID, TEXT, describe::routine_definition),
     function("pg_get_indexdef", &[&[OID], &[OID, INT4, BOOL]], TEXT, describe::index_definition),
+    function("pg_get_partition_constraintdef", BY_OID, TEXT, no_such_object),
     function("pg_get_partkeydef", BY_OID, TEXT, no_such_object),
     function("pg_get_ruledef", MAYBE_PRETTY, TEXT, describe::rule_definition),
     function("pg_get_serial_sequence", &[&[TEXT, TEXT]], TEXT, describe::serial_sequence),
+    function("pg_get_statisticsobjdef", BY_OID, TEXT, no_such_object),
     function("pg_get_statisticsobjdef_columns", BY_OID, TEXT, no_such_object),
     function("pg_get_triggerdef", MAYBE_PRETTY, TEXT, describe::trigger_definition),
     function("pg_get_userbyid", BY_OID, NAME, describe::user_name),
@@ -103,6 +133,9 @@ pub static FUNCTIONS: &[Function] = &[
         describe::view_definition,
     ),
     function("pg_has_role", OF_PRIVILEGES, BOOL, rights::has_role),
+    function("pg_index_column_has_property", &[&[CLASS, INT4, TEXT]], BOOL, index_properties::of_column),
+    function("pg_index_has_property", &[&[CLASS, TEXT]], BOOL, index_properties::of_index),
+    function("pg_indexam_has_property", &[&[OID, TEXT]], BOOL, index_properties::of_method),
     function("pg_indexes_size", BY_CLASS, INT8, sizes::indexes_size),
     function("pg_is_other_temp_schema", BY_OID, BOOL, |call| {
         let (catalog, oid) = (call.catalog, call.oid(0)?);
@@ -117,7 +150,7 @@ pub static FUNCTIONS: &[Function] = &[
     function("pg_opfamily_is_visible", BY_OID, BOOL, |call| is_among(call, builtins::OPERATOR_FAMILIES.map(|f| f.0))),
     function("pg_relation_is_publishable", BY_CLASS, BOOL, is_users_table),
     function("pg_relation_is_updatable", &[&[CLASS, BOOL]], INT4, supported_writes),
-    function("pg_relation_size", BY_CLASS, INT8, sizes::relation_size),
+    function("pg_relation_size", &[&[CLASS], &[CLASS, TEXT]], INT8, sizes::relation_size),
     function("pg_size_pretty", &[&[INT8]], TEXT, sizes::size_pretty),
     // Scans are not counted, so there is no result for any object.
     function("pg_stat_get_numscans", BY_OID, INT8, no_such_object),
@@ -127,7 +160,12 @@ pub static FUNCTIONS: &[Function] = &[
     function("pg_tablespace_location", BY_OID, TEXT, tablespace_location),
     function("pg_total_relation_size", BY_CLASS, INT8, sizes::total_relation_size),
     function("pg_ts_config_is_visible", BY_OID, BOOL, no_such_object),
+    function("pg_ts_dict_is_visible", BY_OID, BOOL, no_such_object),
+    function("pg_ts_parser_is_visible", BY_OID, BOOL, no_such_object),
+    function("pg_ts_template_is_visible", BY_OID, BOOL, no_such_object),
     function("pg_type_is_visible", BY_OID, BOOL, is_type_visible),
+    // No table has policies.
+    function("row_security_active", &[&[OID], &[TEXT]], BOOL, |call| call.class(0).and_then(|_| found(false))),
     // Roles, databases and tablespaces cannot have comments.
     function("shobj_description", &[&[OID, NAME]], TEXT, shared_description),
     function("to_regclass", BY_TEXT, CLASS, |call| find(call, CLASS)),
@@ -185,6 +223,15 @@ impl Call<'_> {
             Some(Value::Text(text)) => Ok(text),
             _ => Err(self.wrong_type()),
         }
+    }
+
+    /// The elements of an array.
+    fn texts(&self, at: usize) -> Result<Vec<&str>> {
+        let Some(Value::Array(items)) = self.arguments.get(at) else { return Err(self.wrong_type()) };
+        let texts = items.iter().map(|item| if let Value::Text(text) = item { Some(text.as_str()) } else { None });
+        let message =
+            || format!("function \"{}\" takes only arrays of one dimension without NULLs", self.function.name);
+        texts.collect::<Option<_>>().ok_or_else(|| Error::new(Code::Argument, message()))
     }
 
     fn integer(&self, at: usize) -> Result<i64> {

@@ -4,7 +4,7 @@
 use super::{Call, found};
 use crate::objects::{Class, ClassKind};
 use crate::snapshot::Catalog;
-use model::{ColumnType, Result, Table, Value};
+use model::{Code, ColumnType, Error, Result, Table, Value};
 use postgres::types::Type;
 
 /// The width that PostgreSQL's planner assumes for a string without statistics.
@@ -55,8 +55,14 @@ impl Catalog {
     }
 }
 
+/// A second argument names a fork. All but the main one are empty.
 pub fn relation_size(call: &Call<'_>) -> Result<Value> {
-    found(call.class(0)?.map(|class| call.catalog.estimated_bytes(class)))
+    let is_main = match if call.arguments.len() > 1 { call.text(1)? } else { "main" } {
+        "main" => true,
+        "fsm" | "vm" | "init" => false,
+        _ => return Err(Error::new(Code::Argument, "invalid fork name").with_hint("write main, fsm, vm or init")),
+    };
+    found(call.class(0)?.map(|class| if is_main { call.catalog.estimated_bytes(class) } else { 0 }))
 }
 
 pub fn indexes_size(call: &Call<'_>) -> Result<Value> {

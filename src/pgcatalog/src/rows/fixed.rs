@@ -42,7 +42,7 @@ pub fn fill_pg_collation(_: &Catalog, rows: &mut Rows) {
 
 pub fn fill_pg_language(_: &Catalog, rows: &mut Rows) {
     row!(rows, oid: builtins::INTERNAL_LANGUAGE, lanname: "internal");
-    for language in [Language::Sql, Language::Plpgsql, Language::Lua] {
+    for language in builtins::LANGUAGES {
         row!(rows,
             oid: builtins::language_oid(language), lanname: language.name(), lanispl: language != Language::Sql,
             lanpltrusted: language != Language::Lua,

@@ -13,45 +13,68 @@ const OID_ALIASES: [&str; 6] = ["regclass", "regnamespace", "regproc", "regproce
 /// Names, the parameters of each overload with semicolons between them, and the result.
 type Family = (&'static str, &'static str, &'static str);
 
-const IMMUTABLE: [Family; 2] =
-    [("acldefault", "\"char\", oid", "aclitem[]"), ("pg_size_pretty", "int8;numeric", "text")];
+const IMMUTABLE: [Family; 3] = [
+    ("acldefault", "\"char\", oid", "aclitem[]"),
+    ("makeaclitem", "oid, oid, text, bool", "aclitem"),
+    ("pg_size_pretty", "int8;numeric", "text"),
+];
 
-const STABLE: [Family; 22] = [
+/// The parameters of the functions that take the address of an object.
+const ADDRESS: &str = "classid oid, objid oid, objsubid int4";
+
+const STABLE: [Family; 33] = [
+    ("aclexplode", "acl aclitem[]", "SETOF (grantor oid, grantee oid, privilege_type text, is_grantable bool)"),
     ("col_description", "oid, int4", "text"),
     ("getdatabaseencoding", "", "name"),
+    ("has_parameter_privilege", "text, text;name, text, text;oid, text, text", "bool"),
     ("obj_description", "oid;oid, name", "text"),
     ("oidvectortypes", "oidvector", "text"),
     ("pg_char_to_encoding", "name", "int4"),
     ("pg_column_is_updatable", "regclass, int2, bool", "bool"),
+    ("pg_describe_object", "oid, oid, int4", "text"),
     ("pg_encoding_to_char", "int4", "name"),
     ("pg_get_constraintdef pg_get_ruledef pg_get_triggerdef", "oid;oid, bool", "text"),
     ("pg_get_expr", "pg_node_tree, oid;pg_node_tree, oid, bool", "text"),
     ("pg_get_function_arguments pg_get_function_identity_arguments pg_get_function_result", "oid", "text"),
     ("pg_get_function_sqlbody pg_get_functiondef", "oid", "text"),
     ("pg_get_indexdef", "oid;oid, int4, bool", "text"),
-    ("pg_get_partkeydef pg_get_statisticsobjdef_columns pg_tablespace_location", "oid", "text"),
+    (
+        "pg_get_object_address",
+        "type text, object_names text[], object_args text[]",
+        "(classid oid, objid oid, objsubid int4)",
+    ),
+    ("pg_get_partition_constraintdef pg_get_partkeydef", "oid", "text"),
+    ("pg_get_statisticsobjdef pg_get_statisticsobjdef_columns pg_tablespace_location", "oid", "text"),
     ("pg_get_serial_sequence", "text, text", "text"),
     ("pg_get_userbyid", "oid", "name"),
     ("pg_get_viewdef", "oid;oid, bool;oid, int4;text;text, bool", "text"),
+    ("pg_identify_object", ADDRESS, "(type text, schema text, name text, identity text)"),
+    ("pg_identify_object_as_address", ADDRESS, "(type text, object_names text[], object_args text[])"),
+    ("pg_index_column_has_property", "regclass, int4, text", "bool"),
+    ("pg_index_has_property", "regclass, text", "bool"),
+    ("pg_indexam_has_property", "oid, text", "bool"),
     ("pg_is_other_temp_schema", "oid", "bool"),
     ("pg_my_temp_schema", "", "oid"),
     ("pg_relation_is_publishable", "regclass", "bool"),
     ("pg_relation_is_updatable", "regclass, bool", "int4"),
     ("pg_stat_get_numscans", "oid", "int8"),
+    ("row_security_active", "oid;text", "bool"),
     ("shobj_description", "oid, name", "text"),
 ];
 
-const VOLATILE: [Family; 3] = [
+const VOLATILE: [Family; 4] = [
     ("pg_database_size", "name;oid", "int8"),
-    ("pg_indexes_size pg_relation_size pg_table_size pg_total_relation_size", "regclass", "int8"),
+    ("pg_indexes_size pg_table_size pg_total_relation_size", "regclass", "int8"),
     ("pg_is_wal_replay_paused", "", "bool"),
+    ("pg_relation_size", "regclass;regclass, text", "int8"),
 ];
 
 /// Each has a function `pg_…_is_visible`.
-const KINDS_IN_SCHEMAS: &str =
-    "collation conversion function opclass operator opfamily statistics_obj table ts_config type";
+const KINDS_IN_SCHEMAS: &str = "collation conversion function opclass operator opfamily statistics_obj table \
+    ts_config ts_dict ts_parser ts_template type";
 /// Each has a function `has_…_privilege`.
-const KINDS_WITH_PRIVILEGES: &str = "any_column database function schema sequence table";
+const KINDS_WITH_PRIVILEGES: &str =
+    "any_column database foreign_data_wrapper function language schema sequence server table tablespace type";
 
 pub(super) fn register(table: &mut Table) {
     declare_functions(table);
@@ -72,7 +95,12 @@ pub(super) fn register(table: &mut Table) {
     table.function(options, body!(|array| split_options(array)?)).stable();
     // There are no partitions.
     let ancestors = "pg_partition_ancestors(partitionid regclass) -> SETOF (relid regclass)";
-    table.function(ancestors, body!(|| Value::Array(Vec::new()))).volatile();
+    let tree = "pg_partition_tree(rootrelid regclass) -> \
+        SETOF (relid regclass, parentrelid regclass, isleaf bool, level int4)";
+    for signature in [ancestors, tree] {
+        table.function(signature, body!(|| Value::Array(Vec::new()))).volatile();
+    }
+    table.function("pg_partition_root(regclass) -> regclass", body!(|| Value::Null));
     table.syntax("expand_array(anyarray) -> SETOF record", body!(|array| numbered_elements(array)));
 }
 

@@ -18,6 +18,7 @@ mod numbers;
 mod patterns;
 mod sequences;
 mod session;
+mod sizes;
 mod spread;
 mod strings;
 
@@ -46,6 +47,7 @@ pub fn builtins() -> &'static Table {
         patterns::register(&mut table);
         sequences::register(&mut table);
         session::register(&mut table);
+        sizes::register(&mut table);
         strings::register(&mut table);
         table
     });

@@ -1,8 +1,10 @@
-//! The functions that read the session, or act on it. The executor supplies their bodies.
+//! The functions that read the session, or act on it. The executor supplies the bodies of most.
 
+use crate::call::body;
 use crate::table::{Kind, Table};
+use model::Value;
 
-const STABLE: [&str; 13] = [
+const STABLE: [&str; 14] = [
     "current_database() -> name",
     "current_schema() -> name",
     "current_schemas(bool) -> name[]",
@@ -11,6 +13,7 @@ const STABLE: [&str; 13] = [
     "current_user() -> name",
     "pg_backend_pid() -> int4",
     "pg_client_encoding() -> name",
+    "pg_conf_load_time() -> timestamptz",
     "pg_listening_channels() -> SETOF text",
     "pg_postmaster_start_time() -> timestamptz",
     "pg_trigger_depth() -> int4",
@@ -42,9 +45,15 @@ pub(super) fn register(table: &mut Table) {
     for signature in VOLATILE {
         table.declare(Kind::Function, signature).volatile();
     }
-    for signature in ["pg_notify(text, text) -> void", "set_config(text, text, bool) -> text"] {
+    for signature in
+        ["current_query() -> text", "pg_notify(text, text) -> void", "set_config(text, text, bool) -> text"]
+    {
         table.declare(Kind::Function, signature).volatile().called_on_null();
     }
+    // There is no JIT compiler, no instance is a standby for its clients, and DEFERRABLE waits for nobody.
+    table.function("pg_jit_available() -> bool", body!(|| false)).volatile();
+    table.function("pg_last_xact_replay_timestamp() -> timestamptz", body!(|| Value::Null)).volatile();
+    table.function("pg_safe_snapshot_blocking_pids(int4) -> int4[]", body!(|| Value::Array(Vec::new()))).volatile();
     for side in ["client", "server"] {
         table.declare(Kind::Function, &format!("inet_{side}_addr() -> inet")).stable().called_on_null();
         table.declare(Kind::Function, &format!("inet_{side}_port() -> int4")).stable().called_on_null();

@@ -7,13 +7,16 @@
 use crate::ddl::extensions::programs_of_table;
 use crate::ddl::queried_defaults;
 use crate::ddl::time_zones::check_no_named_zones;
+use crate::expand::binder_functions::is_binder_function;
 use crate::expand::function::{self, ExpansionBudget};
 use crate::expand::inlining::reaches_routine;
 use crate::expand::{cast_calls, overloads};
 use crate::parse::ddl::check_text;
 use crate::parse::ddl::column::compile_default;
 use crate::program::session_calls::reads_session;
-use crate::program::user_calls::{parse_if_calling, parse_if_postponed, qualify_user_calls, with_inlined_form};
+use crate::program::user_calls::{
+    parse_if_calling, parse_if_postponed, parse_inlined, qualify_user_calls, with_inlined_form,
+};
 use crate::program::{AllowedSteps, ScopeColumn, columns_of};
 use crate::statement::DefaultDraft;
 use model::types::TypeSpelling;
@@ -227,6 +230,9 @@ fn computes_same(new: &Routine, old: &Routine) -> bool {
 /// Whether a program calls a function, also through other functions. The text does not say which overload was chosen,
 /// so each one counts that takes the number and the names of the arguments.
 fn may_call(program: &CompiledExpression, name: &str, schema: &dyn Schema) -> bool {
-    let called = parse_if_calling(program).and_then(|expr| called_routines(&expr, schema).ok()).unwrap_or_default();
+    let calls_of = |expr: Option<Expr>| expr.and_then(|it| called_routines(&it, schema).ok()).unwrap_or_default();
+    let (mut called, not_inlined) = (calls_of(parse_if_calling(program)), calls_of(parse_inlined(program)));
+    // A call that was not inlined means a built-in function, whose name a user's has taken since.
+    called.retain(|it| !(is_binder_function(it.sql_name()) && not_inlined.iter().any(|left| left.name == it.name)));
     called.iter().any(|routine| routine.name == name || reaches_routine(&routine.needs, schema, &|it| it == name))
 }

@@ -76,6 +76,7 @@ impl Drop for Planning {
 fn print_text(text: &str, printer: &Printer<'_>) -> String {
     let Some(mut expr) = parse_expression(text) else { return text.to_owned() };
     let is_respelled = set_public_prefix(&mut expr, printer.names.qualifies_public).unwrap_or(false);
+    let is_respelled = printer.names.unqualify_built_in_calls(&mut expr) || is_respelled;
     let printed = printer.print(&expr);
     let is_respelled = printer.names.spell_out_schemas(&mut expr).unwrap_or(false) || is_respelled;
     printed.or_else(|| to_sql(expr).ok().filter(|_| is_respelled)).unwrap_or_else(|| text.to_owned())
@@ -95,6 +96,7 @@ impl SqlFrontEnd for Definitions {
     fn print_with_schemas(&self, text: &str, qualifies_names: bool) -> String {
         let Some(mut expr) = parse_expression(text) else { return text.to_owned() };
         let has_public = set_public_prefix(&mut expr, qualifies_names).unwrap_or(false);
+        let has_public = self.names(true).unqualify_built_in_calls(&mut expr) || has_public;
         let is_respelled = self.names(true).spell_out_schemas(&mut expr).unwrap_or(false) || has_public;
         to_sql(expr).ok().filter(|_| is_respelled).unwrap_or_else(|| text.to_owned())
     }

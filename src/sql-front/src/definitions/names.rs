@@ -1,5 +1,6 @@
 //! Prints stored names as a session must write them to mean the same objects.
 
+use crate::expand::binder_functions;
 use crate::expand::views::walk_tables;
 use model::namespace::{PUBLIC_SCHEMA, SearchPath};
 use model::{Result, temporary};
@@ -40,6 +41,11 @@ impl NamePrinter<'_> {
             true => format!("{}.{}", self.schema_name(namespace), identifier(name)),
             false => self.print(stored),
         }
+    }
+
+    /// For an expression outside a view. Returns whether it has changed.
+    pub fn unqualify_built_in_calls(&self, expr: &mut Expr) -> bool {
+        binder_functions::unqualify(expr, &|_| true, self.schema).unwrap_or(false)
     }
 
     fn schema_name(&self, namespace: &str) -> String {

@@ -3,6 +3,7 @@
 
 use super::expressions::Printer;
 use super::names::{NamePrinter, spell_out_information_schema};
+use crate::expand::binder_functions;
 use crate::expand::views::{rewritten_text, standard_forms};
 use crate::names::Relation;
 use crate::parse::parse_stored;
@@ -17,6 +18,10 @@ use sqlparser::ast::{
 };
 use std::sync::Arc;
 
+fn unqualify_built_in_calls(query: &mut Query, view: &View, schema: &dyn Schema) -> model::Result<bool> {
+    binder_functions::unqualify(query, &|name| view.calls.iter().any(|called| called == name), schema)
+}
+
 /// Prints a view's stored query. It has the planner's names for its columns, so an outer query renames those that
 /// differ from the view's.
 pub fn print_stored(view: &View, names: NamePrinter<'_>) -> String {
@@ -24,6 +29,7 @@ pub fn print_stored(view: &View, names: NamePrinter<'_>) -> String {
         || !names.schema.namespaces().has_only_public()
         || model::temporary::is_temporary(&view.name);
     let finish = |query: &mut Query| {
+        unqualify_built_in_calls(query, view, names.schema)?;
         if qualifies_names {
             names.spell_out_schemas(query)?;
         }
@@ -43,6 +49,7 @@ pub fn print(view: &View, names: NamePrinter<'_>, is_pretty: bool) -> Option<Str
     let schema = names.schema;
     let Statement::Query(mut query) = parse_stored(&view.text).ok()? else { return None };
     set_public_prefix(&mut query, names.qualifies_public).ok()?;
+    unqualify_built_in_calls(&mut query, view, schema).ok()?;
     let SetExpr::Select(select) = &mut *query.body else { return None };
     let GroupByExpr::Expressions(groups, _) = &mut select.group_by else { return None };
     let groups = std::mem::take(groups);

@@ -144,7 +144,12 @@ pub(crate) fn keep_functions(
     is_kept: &dyn Fn(&str) -> bool,
     schema: &dyn Schema,
 ) -> Result<()> {
-    walk::change(tree, &mut Keeper { is_kept, schema })
+    walk::change(tree, &mut Keeper { is_kept, schema })?;
+    if schema.uses_binder() && schema.has_routines() {
+        super::binder_functions::pin(tree, is_kept, schema)
+    } else {
+        Ok(())
+    }
 }
 
 struct Keeper<'a> {

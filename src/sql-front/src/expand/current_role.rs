@@ -5,6 +5,7 @@
 
 use crate::names::Relation;
 use model::Result;
+use pgcatalog::functions::{FUNCTIONS, RECORD_FUNCTIONS};
 use sql_cluster::Schema;
 use sql_syntax::functions::is_catalog_function;
 use sql_syntax::nextval::nextval_of;
@@ -56,6 +57,7 @@ fn uses_role(function: &ObjectName) -> bool {
         "pg_typeof" | "pg_size_pretty" => false,
         name => {
             is_catalog_function(name)
+                || FUNCTIONS.iter().chain(RECORD_FUNCTIONS).any(|function| function.name == name)
                 || matches!(effect_of(name), Some(Effect::Sequence(_) | Effect::Cancel | Effect::Terminate))
         }
     }

@@ -7,6 +7,7 @@
 use crate::body::datum::ANY_CHAR;
 use crate::expand::aggregates;
 use crate::expand::arguments::{Arguments, default_argument, stored_default};
+use crate::expand::binder_functions::is_binder_function;
 use crate::expand::calls::{TableCall, WrittenCall};
 use crate::expand::current_role::depends_on_current_role;
 use crate::expand::first_row::limit_to_first_row;
@@ -35,7 +36,9 @@ use sql_syntax::position::locate_at_name;
 use sql_syntax::variadic::variadic_array;
 use sql_syntax::walk::{self, RewritingVisitor};
 use sql_syntax::{PUBLIC_SCHEMA, fold_case, literal};
-use sqlparser::ast::{Expr, ObjectNamePart, Query, Select, SelectItem, SetExpr, TableAliasColumnDef, TableFactor};
+use sqlparser::ast::{
+    Expr, Ident, ObjectNamePart, Query, Select, SelectItem, SetExpr, TableAliasColumnDef, TableFactor,
+};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -176,11 +179,12 @@ pub(crate) struct CalledFunction {
 }
 
 /// Fails for a call that the parser qualified as user-defined but that matches no function.
-fn check_name(expr: &Expr) -> Result<()> {
+fn check_name(expr: &Expr, schema: &dyn Schema) -> Result<()> {
+    let is_for_binder = |name: &Ident| schema.uses_binder() && is_binder_function(&fold_case(name).text);
     let Expr::Function(call) = expr else { return Ok(()) };
     match &call.name.0[..] {
         [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(name)]
-            if fold_case(schema).text == PUBLIC_SCHEMA =>
+            if fold_case(schema).text == PUBLIC_SCHEMA && !is_for_binder(name) =>
         {
             functions::check_supported(&fold_case(name).text).map_err(locate_at_name(Some(name)))
         }
@@ -344,7 +348,7 @@ impl<'a> Expansion<'a> {
             *expr = cast;
             return Ok(());
         }
-        let Some(call) = ExtensionCall::of(expr) else { return check_name(expr) };
+        let Some(call) = ExtensionCall::of(expr) else { return check_name(expr, self.schema) };
         call.check_installed(|extension| self.schema.has_extension(extension))?;
         *expr = call.lower()?;
         Ok(())

@@ -4,6 +4,7 @@
 pub(super) mod aggregates;
 pub(super) mod arguments;
 mod best_match;
+pub(super) mod binder_functions;
 pub(super) mod calls;
 pub(super) mod cast_calls;
 mod current_role;

@@ -3,14 +3,17 @@
 //! No stored program can compute them, so such a default runs as a query: see `ddl::queried_defaults`.
 
 use model::{Result, Value};
+use sql_syntax::extension_calls::function_name_in_public_schema;
+use sql_syntax::functions::is_callable_by_users;
+use sql_syntax::literal;
 use sql_syntax::walk::{self, ReadingVisitor, RewritingVisitor};
-use sql_syntax::{fold_case, literal};
-use sqlparser::ast::{Expr, ObjectNamePart};
+use sqlparser::ast::Expr;
 
 const USER_FUNCTIONS: [&str; 3] = ["current_user", "session_user", "user"];
-const OTHER_FUNCTIONS: [&str; 7] = [
+const OTHER_FUNCTIONS: [&str; 8] = [
     "current_catalog",
     "current_database",
+    "current_query",
     "current_schema",
     "current_setting",
     "inet_client_addr",
@@ -20,7 +23,9 @@ const OTHER_FUNCTIONS: [&str; 7] = [
 
 fn calls_any(expr: &Expr, names: &[&str]) -> bool {
     let Expr::Function(call) = expr else { return false };
-    matches!(&call.name.0[..], [ObjectNamePart::Identifier(name)] if names.contains(&fold_case(name).text.as_str()))
+    function_name_in_public_schema(&call.name).is_some_and(|(name, has_schema)| {
+        names.contains(&name.as_str()) && !(has_schema && is_callable_by_users(&name))
+    })
 }
 
 pub(crate) fn reads_session(expr: &Expr) -> bool {

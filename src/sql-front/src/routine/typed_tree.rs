@@ -6,20 +6,17 @@
 use super::binder_catalog::RoutineCatalog;
 use super::integer_tree::IntegerTree;
 use super::operands::stored_type;
-use crate::expand::calls::functions_named;
+use crate::expand::binder_functions;
 use crate::expand::inlining::may_skip_argument;
 use binder::{Binder, TableDescription};
 use model::routine::{Returns, Routine};
-use model::{ColumnType, Extension, PrivilegeTarget, RequiredRights, Result, Rights, Value};
+use model::{ColumnType, PrivilegeTarget, RequiredRights, Result, Rights, Value};
 use postgres::values::Style;
 use scalar::table::Volatility;
-use scalar::{Base, Expr, Operation, Type, builtins};
+use scalar::{Base, Expr, Operation, Type};
 use sql_cluster::Schema;
 use sql_cluster::rules::Rules;
-use sql_syntax::extension_calls::function_name_in_public_schema;
-use sql_syntax::functions::is_callable_by_users;
 use sql_syntax::patterns::POSIX_MARK;
-use sql_syntax::walk::{self, RewritingVisitor};
 use sqlparser::ast;
 use std::sync::Arc;
 
@@ -104,7 +101,7 @@ impl TypedTree {
         let catalog = RoutineCatalog::new(schema, style);
         let mut written = written.clone();
         if schema.uses_binder() {
-            walk::change(&mut written, &mut BuiltinNames(schema)).ok()?;
+            binder_functions::unqualify(&mut written, &|_| true, schema).ok()?;
         }
         let mut expr = Binder::new(&catalog, style, parameters)
             .bind_expression(&written, &TableDescription::default(), None)
@@ -141,24 +138,6 @@ impl TypedTree {
             integers: IntegerTree::of(&expr),
             expr,
         })
-    }
-}
-
-/// Removes the schema that the parser has given to the built-in functions which only the binder has.
-struct BuiltinNames<'a>(&'a dyn Schema);
-
-impl RewritingVisitor for BuiltinNames<'_> {
-    fn enter_expr(&mut self, expr: &mut ast::Expr) -> Result<()> {
-        if let ast::Expr::Function(call) = expr
-            && let Some((name, true)) = function_name_in_public_schema(&call.name)
-            && !is_callable_by_users(&name)
-            && builtins().by_name(&name).next().is_some()
-            && Extension::of_function(&name).is_none()
-            && functions_named(&call.name, self.0).is_none()
-        {
-            call.name.0.remove(0);
-        }
-        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@ use crate::kernels::NameConversion;
 use crate::{Planner, expected};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::ScalarUDF;
-use pgcatalog::functions::{FUNCTIONS, NAME_SUBSCRIPT};
+use pgcatalog::functions::{FUNCTIONS, NAME_SUBSCRIPT, RECORD_FUNCTIONS};
 use scalar::object_names::{self, has_names, printed_type};
 use scalar::table::Kind;
 use scalar::{Base, Entry, Type};
@@ -44,13 +44,23 @@ impl Planner<'_> {
         if let (true, [operand]) = (converts, operands) {
             return self.convert_names(operand, ty).map(Some);
         }
-        let Some(function) = FUNCTIONS.iter().chain([&NAME_SUBSCRIPT]).find(|it| it.name == entry.signature.name)
-        else {
-            return Ok(None);
-        };
+        let mut functions = FUNCTIONS.iter().chain(RECORD_FUNCTIONS).chain([&NAME_SUBSCRIPT]);
+        let Some(function) = functions.find(|it| it.name == entry.signature.name) else { return Ok(None) };
         let arguments = operands.iter().map(|it| Ok(self.catalog_argument(it)?.expr)).collect::<DfResult<_>>()?;
         let expr = self.query_catalog()?.call(Operation::Call(function), arguments);
+        if matches!(ty, Type::Record(_)) {
+            return self.read_records(Lowered::general(expr, Type::TEXT), entry, ty).map(Some);
+        }
         Ok(Some(Lowered::new(expr, ty.clone(), arrow_type_of(function.returns))))
+    }
+
+    /// Takes the result of one of `RECORD_FUNCTIONS`.
+    fn read_records(&self, text: Lowered, entry: &Entry, row: &Type) -> DfResult<Lowered> {
+        let read = |ty| self.apply(&scalar::Operation::CastViaText, std::slice::from_ref(&text), ty);
+        if !entry.signature.returns_set {
+            return read(row.clone());
+        }
+        self.apply_by_id("unnest(anyarray)", &[read(row.clone().array())?], row.clone())
     }
 
     /// Replaces each `regclass` and the like in a value with the name of its object.
@@ -69,11 +79,13 @@ impl Planner<'_> {
         }
     }
 
-    /// The functions take a vector as a list, and a size as an integer.
+    /// The functions take a vector or an array as a list, and a size as an integer.
     fn catalog_argument(&self, value: &Lowered) -> DfResult<Lowered> {
         let step = match value.ty.base() {
             Base::NUMERIC => call("::int8(numeric)", [], Type::INT8)?,
-            Base::OIDVECTOR => return self.convert(value, &arrow_type_of(Base::OIDVECTOR)),
+            base @ (Base::OIDVECTOR | Base::ACLITEM_ARRAY | Base::TEXT_ARRAY) => {
+                return self.convert(value, &arrow_type_of(base));
+            }
             _ => return Ok(value.clone()),
         };
         self.apply(&step.operation, std::slice::from_ref(value), step.ty)

@@ -53,6 +53,7 @@ fn value_of_client(name: &str, client: &ClientSession) -> DfResult<Option<Value>
     let identity = &client.identity;
     Ok(Some(match name {
         "current_database" => text(&identity.database),
+        "current_query" => Value::Text(client.activity.statement()),
         "inet_client_addr" => address(identity.peer),
         "inet_client_port" => Value::Integer(identity.peer.port().into()),
         "inet_server_addr" => address(identity.port.address),
@@ -63,7 +64,7 @@ fn value_of_client(name: &str, client: &ClientSession) -> DfResult<Option<Value>
         "pg_is_in_recovery" => Value::Boolean(false),
         "pg_listening_channels" => Value::Array(client.listener.channels().into_iter().map(Value::Text).collect()),
         "pg_notification_queue_usage" => Value::Double(postgres::notifications::queue_usage()),
-        "pg_postmaster_start_time" => Value::TimestampTz(server_start_us()),
+        "pg_conf_load_time" | "pg_postmaster_start_time" => Value::TimestampTz(server_start_us()),
         "session_user" => text(&identity.user),
         "statement_timestamp" => Value::TimestampTz(client.activity.statement_start_us()),
         "version" => Value::Text(format!("PostgreSQL {SERVER_VERSION} ({VERSION})")),
@@ -148,7 +149,7 @@ impl Planner<'_> {
         Ok(call_with_effect(expected(self.names.get_function_meta(name), name)?, arguments))
     }
 
-    fn apply_by_id(&self, id: &str, operands: &[Lowered], ty: Type) -> DfResult<Lowered> {
+    pub(super) fn apply_by_id(&self, id: &str, operands: &[Lowered], ty: Type) -> DfResult<Lowered> {
         self.apply(&call(id, [], ty.clone())?.operation, operands, ty)
     }
 

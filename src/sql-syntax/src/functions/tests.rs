@@ -9,7 +9,7 @@ const HEAD: &str = "# SQL functions
 All functions available in [SQL statements](sql.md). `make functions` generates this page from the code. Arguments in brackets are optional. A
 function returns NULL for a NULL argument unless noted otherwise. Names on one line are aliases or closely related functions.
 `array_` functions can also be called as `list_`, and `json_` functions as `jsonb_`, which take and return JSONB. For operators, CAST, CASE and EXTRACT, see [sql.md](sql.md).
-[Extensions](extensions.md) add more functions.
+[Extensions](extensions.md) and [the PostgreSQL port](postgresql.md#expressions) add more functions.
 ";
 
 const TEMPLATES: &str = r#"

@@ -250,7 +250,13 @@ fn key_column(
     let position = table.columns.iter().position(|it| it.name == field.name).unwrap_or(ids.len());
     if position == ids.len() {
         ids.push(ColumnId(columns.len()));
-        columns.push(Column { ty: field.ty.clone(), is_used: true, is_hidden: true, domain: None });
+        columns.push(Column {
+            ty: field.ty.clone(),
+            is_used: true,
+            is_hidden: true,
+            is_always_null: false,
+            domain: None,
+        });
         let columns = table.columns.iter().chain([field]).cloned().collect();
         *table = Arc::new(TableDescription { name: table.name.clone(), columns, primary_key: Vec::new() });
     }

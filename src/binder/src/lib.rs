@@ -105,6 +105,10 @@ pub trait Catalog {
     fn is_lenient(&self) -> bool {
         false
     }
+    /// Whether expressions have the types and the regular expressions of IPROTO and Lua. It implies `is_lenient`.
+    fn uses_iproto_dialect(&self) -> bool {
+        false
+    }
     /// Whether an extension is installed.
     fn has_extension(&self, _extension: model::Extension) -> bool {
         false
@@ -235,7 +239,13 @@ impl<'a> Binder<'a> {
     }
 
     fn new_column(&mut self, ty: Type) -> ColumnId {
-        self.columns.push(relation::Column { ty, is_used: false, is_hidden: false, domain: None });
+        self.columns.push(relation::Column {
+            ty,
+            is_used: false,
+            is_hidden: false,
+            is_always_null: false,
+            domain: None,
+        });
         ColumnId(self.columns.len() - 1)
     }
 

@@ -38,6 +38,8 @@ pub struct Column {
     pub is_used: bool,
     /// Whether `*` leaves it out.
     pub(crate) is_hidden: bool,
+    /// See `coercion::untyped_text`.
+    pub(crate) is_always_null: bool,
     pub(crate) domain: Option<DeclaredDomain>,
 }
 

@@ -300,7 +300,10 @@ impl<'a> Binder<'a> {
             Some((number, item, None)) => Ok((number, item)),
             // Tables of two schemas may have one name, and the target of ON CONFLICT may be called `excluded`.
             Some(_) => Err(invalid(AMBIGUOUS_ALIAS, format!("table reference \"{name}\" is ambiguous"))),
-            None => Err(Error::new(Code::NoSuchTable, format!("missing FROM-clause entry for table \"{name}\""))),
+            None => {
+                let error = Error::new(Code::NoSuchTable, format!("missing FROM-clause entry for table \"{name}\""));
+                Err(self.with_iproto_code(error, Code::NoSuchColumn))
+            }
         }
         .map_err(at(table.first().map_or(Span::empty(), |first| first.span)))
     }

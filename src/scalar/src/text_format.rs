@@ -59,7 +59,8 @@ pub fn read(text: &str, ty: &Type, style: &Style) -> Result<Value> {
                 .map(Value::Array)
         }
         Type::Record(_) | Type::Base(Base::RECORD, _) => Err(unsupported("a record that is written as a string")),
-        Type::Base(base, _) => read_value(text.as_bytes(), *base, Format::Text, &style.with_encoding(Encoding::UTF8)),
+        Type::Base(base, _) => read_value(text.as_bytes(), *base, Format::Text, &style.with_encoding(Encoding::UTF8))
+            .map_err(|error| if *base == Base::JSON { model::json::with_depth_hint(error, text) } else { error }),
     }
 }
 

@@ -70,13 +70,17 @@ impl Rules {
         self.recorded.is_some_and(SqlRules::uses_binder)
     }
 
+    pub fn uses_iproto_dialect(self) -> bool {
+        self.recorded.is_some_and(|rules| rules.uses_binder() && !rules.is_postgres)
+    }
+
     pub fn has_wide_numbers(self) -> bool {
         self.recorded.is_some_and(SqlRules::has_wide_numbers)
     }
 
     /// The rules of the same session before the binder.
     pub fn without_binder(self) -> Self {
-        let earlier = SqlRules { is_postgres: true, ..SqlRules::FORMAT_17 };
+        let earlier = SqlRules { is_postgres: !self.uses_iproto_dialect(), ..SqlRules::FORMAT_17 };
         if self.uses_binder() { Self { recorded: Some(earlier), ..self } } else { self }
     }
 

@@ -81,7 +81,7 @@ fn cached_plan(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Arc<dy
 
 fn plan_with_size(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<(Arc<dyn PlannedExpression>, usize)> {
     if rules.uses_binder() {
-        let bound = BoundExpression::new(text, inputs, rules.dialect)?;
+        let bound = BoundExpression::new(text, inputs, rules)?;
         let bytes = bound.size_bytes();
         return Ok((Arc::new(bound), bytes));
     }

@@ -50,6 +50,19 @@ ITEMS = {
     "CASE '0' || kind WHEN 1 THEN 'one' END, CASE size WHEN '0' || id THEN 'id' END": "CASE kind WHEN 1 THEN 'one' END,"
     " CASE size WHEN id THEN 'id' END",
     "random() BETWEEN 0.7 AND 0.3, (floor(random() * 2), 0) <= (1, 0)": "FALSE, TRUE",
+    # Statements that differ only in a literal share a cached plan.
+    **{
+        f"ARRAY[label] || '{literal}', '{literal}' || ARRAY[label::varchar]": f"ARRAY[label] || '{array}',"
+        f" '{array}' || ARRAY[label::varchar]"
+        for literal, array in [("new", "{new}"), (" {x,y}", "{x,y}"), ("a, {b}", '{"a, {b}"}'), ("", '{""}')]
+    },
+    "id = ANY (ARRAY['1', '3']), price < ALL (ARRAY['2.5']), is_full = ANY (ARRAY['t']), id = ANY (ARRAY[])": "id IN"
+    " (1, 3), price < 2.5, is_full, FALSE",
+    "marks @> ARRAY['2'], marks = ARRAY[], marks || ARRAY[NULL], array_append(ARRAY[], id)": "marks @> '{2}',"
+    " marks = '{}', marks || NULL::int, ARRAY[id]",
+    "coalesce(marks, ARRAY[]), array_fill(id, ARRAY[2::bigint])": "coalesce(marks, '{}'), ARRAY[id, id]",
+    "id IN (SELECT NULL), (id, day) IN (VALUES (NULL, NULL)), (SELECT NULL) + id": "NULL::bool, NULL::bool, NULL::int",
+    "coalesce(NULL, NULL) + id, CASE WHEN is_full THEN NULL END = day": "NULL::int, NULL::bool",
 }
 QUERIES = {
     "SELECT id, rank() OVER (PARTITION BY kind ORDER BY price DESC) AS r FROM crate QUALIFY r = 1 ORDER BY id": (
@@ -71,6 +84,23 @@ QUERIES = {
             "doc FROM crate UNION SELECT doc FROM crate",
         ]
     },
+    "SELECT id FROM crate ORDER BY 'a', NULL, TRUE, id DESC": "SELECT id FROM crate ORDER BY id DESC",
+    "SELECT count(*) FROM crate GROUP BY 'a', NULL, 2.5": "SELECT count(*) FROM crate",
+    "SELECT count(*) FROM crate WHERE id > 9 GROUP BY 'a'": "SELECT count(*) FROM crate HAVING FALSE",
+    "SELECT DISTINCT ON ('a') id FROM crate ORDER BY 'a', id": "SELECT min(id) FROM crate",
+    "SELECT a = 1, a + 1.5, coalesce(a, 7), NOT a, a FROM (SELECT NULL AS a) s": "SELECT NULL::bool, NULL::numeric, 7,"
+    " NULL::bool, NULL::text",
+    "WITH w AS (SELECT NULL AS kind) SELECT count(*) FROM crate JOIN w USING (kind)": "SELECT 0::int8",
+    "SELECT count(*) FROM crate, (SELECT NULL AS ids) s WHERE ids IS NULL OR id = ANY (ids)": "SELECT 4::int8",
+    "SELECT marks || a, cardinality(a) FROM crate, (SELECT DISTINCT NULL AS a) s WHERE id = 4": "SELECT"
+    " ARRAY[7, NULL], NULL::int",
+    "SELECT max(a) + 1, bool_or(a), lag(min(a)) OVER () = 1 FROM (SELECT NULL AS a FROM crate GROUP BY 1) s": "SELECT"
+    " NULL::int, NULL::bool, NULL::bool",
+    **{
+        f"SELECT 1 UNION ALL {nulls} ORDER BY 1": "VALUES (1), (NULL)"
+        for nulls in ["SELECT DISTINCT NULL FROM crate", "SELECT NULL FROM crate GROUP BY 1", "SELECT max(NULL)"]
+    },
+    "SELECT NULL UNION ALL SELECT NULL UNION ALL SELECT 1 ORDER BY 1": "VALUES (1), (NULL), (NULL)",
     "SELECT count(DISTINCT doc), count(DISTINCT ARRAY[doc]) FROM crate": "SELECT 3::int8, 4::int8",
     "SELECT approx_percentile_cont_with_weight(size, 0.5) WITHIN GROUP (ORDER BY id) FROM crate": "SELECT 2::float8",
     "SELECT array_sort(marks, 'DESC', 'NULLS LAST'), array_distinct(marks), array_slice(marks, -1, 1, -2),"
@@ -119,6 +149,11 @@ def test_forms_mean_their_counterparts_in_postgresql(sessions, executor):
         ("SELECT * FROM plain_digest('a', 'sha1')", "42883", "does not exist"),
         ("SELECT label = id FROM crate", "42883", "does not exist"),
         ("SELECT label - 1 FROM crate", "42883", "does not exist"),
+        ("SELECT a = 1 FROM (VALUES (NULL), ('1')) v (a)", "42883", "does not exist"),
+        ("SELECT marks || '5' FROM crate", "22P02", "malformed array"),
+        ("SELECT id = ANY (ARRAY['x']) FROM crate", "22P02", "invalid input"),
+        ("SELECT id FROM crate ORDER BY 2.5", "42601", "non-integer constant"),
+        ("SELECT (repeat('[', 200) || repeat(']', 200))::json", "22P02", "128 levels"),
         ("SELECT doc @> '{}' FROM crate", "42883", "does not exist"),
         ("SELECT make_date(9000000000, 1, 1)", "22003", "out of range"),
         ("SELECT weight % 0.0 FROM crate", "22012", "division by zero"),

@@ -3,6 +3,7 @@
 //! A quoted literal is read as its new type at once, and a parameter without a type takes it.
 
 mod catalog_types;
+mod untyped_text;
 
 pub use catalog_types::{array_of_vector, vector_as_array, with_printed_names};
 
@@ -200,6 +201,8 @@ impl Binder<'_> {
             (Some(Value::Text(text)), Type::Base(_, Modifier::LastUnit(unit))) => {
                 Expr::constant(model::interval::parse(text, *unit)?.into_value(), ty)
             }
+            // The strings of Lua may have a zero byte.
+            (_, Type::Base(Base::TEXT | Base::VARCHAR, _)) if self.catalog.uses_iproto_dialect() => Expr { ty, ..expr },
             (Some(Value::Text(_)), _) if is_named(target) => self.named_objects(expr, target)?,
             (Some(Value::Text(text)), _) => Expr::constant(text_format::read(text, &ty, self.style)?, ty),
             _ => Expr { ty, ..expr },
@@ -228,6 +231,7 @@ impl Binder<'_> {
     pub(crate) fn unify<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, form: &str) -> Result<Type> {
         let mut exprs: Vec<&mut Expr> = exprs.into_iter().collect();
         self.mix_bytes_with_strings(&mut exprs)?;
+        self.mix_untyped_nulls(&mut exprs, form)?;
         self.mix_printed_values(&mut exprs)?;
         give_types_to_null_fields(&mut exprs);
         let common = common_type(exprs.iter().map(|expr| &expr.ty), form)?;
@@ -238,6 +242,7 @@ impl Binder<'_> {
     /// Converts the argument of a form that needs one type, such as WHERE or LIMIT.
     pub(crate) fn require(&mut self, expr: Expr, target: &Type, form: &str) -> Result<Expr> {
         let is_converted = match form {
+            _ if self.is_untyped_null(&expr) => true,
             "WHEN" => expr.ty.category() == Type::INT4.category(),
             "LIMIT" | "OFFSET" => expr.ty.category() == Category::STRING,
             _ => false,

@@ -13,7 +13,7 @@ use crate::scope::Clause;
 use crate::{Binder, RoutineDescription};
 use model::{Error, Result, sqlstate};
 use scalar::table::Kind;
-use scalar::{Base, ColumnId, Expr, Type, builtins};
+use scalar::{Base, ColumnId, Expr, Operation, Type, builtins};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments};
 
 fn misused(name: &str, fault: &str) -> Error {
@@ -40,8 +40,8 @@ impl<'a> Binder<'a> {
             return self.in_arguments(function, |binder| binder.hypothetical_set(name, function));
         }
         let start = self.references.len();
-        let (call, ty) = self.in_arguments(function, |binder| binder.aggregate_call(name, function))?;
-        self.take_out(name, function, call, ty, start)
+        let (call, ty, base) = self.in_arguments(function, |binder| binder.aggregate_call(name, function))?;
+        self.take_out(name, function, call, ty, start).and_then(|result| self.with_result_base(result, base))
     }
 
     /// Binds the call of a user's function or aggregate in an expression.
@@ -120,18 +120,30 @@ impl<'a> Binder<'a> {
             let state = if function.over.is_some() { WINDOWING_ERROR } else { sqlstate::GROUPING_ERROR };
             return Err(invalid(state, format!("the arguments of {name} cannot call a window function")));
         }
-        match &function.over {
+        let is_always_null = self.returns_null_text(&call);
+        let result = match &function.over {
             Some(window) => self.add_window_call(call, ty, window),
             None if call.entry.kind == Kind::Window => Err(misused(name, "needs OVER")),
             None => self.add_aggregate(call, ty, start),
+        }?;
+        if let Operation::Column(id) = result.operation {
+            self.columns[id.0].is_always_null = is_always_null;
         }
+        Ok(result)
     }
 
-    fn aggregate_call(&mut self, name: &str, function: &'a ast::Function) -> Result<(AggregateCall, Type)> {
+    /// Returns the call, its type, and the type that the dialect gives to its result.
+    fn aggregate_call(
+        &mut self,
+        name: &str,
+        function: &'a ast::Function,
+    ) -> Result<(AggregateCall, Type, Option<Base>)> {
         let (is_distinct, order) = argument_clauses(function)?;
         let written = argument_list(function)?;
         let has_star = matches!(written, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]) && !is_distinct;
         let mut arguments = self.arguments(if has_star { &[] } else { written })?;
+        self.widen_arguments(name, written, &mut arguments.values)?;
+        let base = self.adapt_to_dialect(name, &mut arguments.values)?;
         let mut within_group = self.sort_keys(&function.within_group)?;
         let (is_lenient, as_aggregate) = (self.catalog.is_lenient(), format!("{name}_agg"));
         // `percentile_cont(x, 0.5)` is `percentile_cont(0.5) WITHIN GROUP (ORDER BY x)`.
@@ -163,7 +175,7 @@ impl<'a> Binder<'a> {
         if is_distinct {
             self.check_distinct(&arguments, &order)?;
         }
-        Ok((AggregateCall { entry, arguments, is_distinct, order, filter: self.filter_of(function)? }, ty))
+        Ok((AggregateCall { entry, arguments, is_distinct, order, filter: self.filter_of(function)? }, ty, base))
     }
 
     /// `start` is the position in `references` at which the call began.

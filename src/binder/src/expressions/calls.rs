@@ -133,6 +133,12 @@ impl<'a> Binder<'a> {
         if let Some(call) = self.catalog_call(name, &mut arguments)? {
             return Ok(call);
         }
+        self.widen_arguments(name, written, &mut arguments.values)?;
+        let base = self.adapt_to_dialect(name, &mut arguments.values)?;
+        self.built_in_call(name, arguments).and_then(|call| self.with_result_base(call, base))
+    }
+
+    fn built_in_call(&mut self, name: &str, mut arguments: Arguments) -> Result<Expr> {
         if arguments.names.is_empty() && !arguments.is_variadic {
             if self.catalog.is_lenient()
                 && let Some(call) = self.lenient_call(name, &mut arguments.values)?

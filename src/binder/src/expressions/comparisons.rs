@@ -77,8 +77,21 @@ impl<'a> Binder<'a> {
             (Operand::Row(fields), ast::Expr::Subquery(query)) => {
                 self.compare_with_query(fields, name, query, SubqueryKind::Row)
             }
-            (left, _) => self.operand(right).and_then(|right| self.apply_binary(left, name, right)),
+            (first, _) => match (first, self.operand(right)?) {
+                (Operand::Value(first), Operand::Value(second)) => {
+                    self.written_operator(name, [left, right], [first, second])
+                }
+                (first, second) => self.apply_binary(first, name, second),
+            },
         }
+    }
+
+    fn written_operator(&mut self, name: &str, written: [&ast::Expr; 2], mut operands: [Expr; 2]) -> Result<Expr> {
+        if matches!(name, "&" | "|" | "#") {
+            written.iter().zip(&mut operands).try_for_each(|(written, value)| self.widen_literal(written, value))?;
+        }
+        let base = self.adapt_to_dialect(name, &mut operands)?;
+        self.operator(name, operands).and_then(|result| self.with_result_base(result, base))
     }
 
     fn apply_binary(&mut self, left: Operand, name: &str, right: Operand) -> Result<Expr> {
@@ -205,7 +218,8 @@ impl<'a> Binder<'a> {
             let kind = if quantifier == Quantifier::Any { SubqueryKind::Any } else { SubqueryKind::All };
             return self.compared_subquery(left, name, query, kind);
         }
-        let (left, array) = (self.expr(left)?, self.expr(right)?);
+        let (left, mut array) = (self.expr(left)?, self.expr(right)?);
+        self.read_compared_literals(&left.ty, &mut array)?;
         self.compare_with_array(left, name, array, quantifier)
     }
 
@@ -228,6 +242,7 @@ impl<'a> Binder<'a> {
         }
         let left = self.coerce(left, &resolved.targets[0], CastContext::Implicit)?;
         let array = self.coerce(array, &array_of(resolved.targets[1].clone())?, CastContext::Implicit)?;
+        let array = self.with_dialect_of_patterns(name, array)?;
         let operation = if quantifier == Quantifier::Any { Operation::Any } else { Operation::All };
         Ok(Expr::predicate(operation(resolved.entry), [left, array]))
     }

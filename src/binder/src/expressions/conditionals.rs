@@ -37,9 +37,10 @@ impl<'a> Binder<'a> {
                 }
                 None => self.condition(condition, "WHEN")?,
             });
-            operands.push(self.expr(result)?);
+            operands.push(self.value(result)?);
         }
-        let mut otherwise = otherwise.map_or(Ok(Expr::constant(Value::Null, Type::UNKNOWN)), |it| self.expr(it))?;
+        let mut otherwise = otherwise.map_or(Ok(Expr::constant(Value::Null, Type::UNKNOWN)), |it| self.value(it))?;
+        self.drop_mixed_padding([&mut otherwise].into_iter().chain(operands.iter_mut().skip(1).step_by(2)))?;
         self.mix_with_strings(
             [&mut otherwise].into_iter().chain(operands.iter_mut().skip(1).step_by(2)).collect(),
             "CASE",
@@ -69,6 +70,7 @@ impl<'a> Binder<'a> {
         if values.is_empty() {
             return Err(wrong_count());
         }
+        self.drop_mixed_padding(values.iter_mut())?;
         self.mix_with_strings(values.iter_mut().collect(), &form)?;
         let ty = self.unify(&mut values, &form)?;
         if name == "coalesce" {

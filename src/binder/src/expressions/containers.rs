@@ -43,7 +43,8 @@ impl<'a> Binder<'a> {
     pub(super) fn array(&mut self, array: &'a ast::Array, target: Option<&Type>) -> Result<Expr> {
         let bind = |item| match without_parentheses(item) {
             ast::Expr::Array(inner) => self.nested(|binder| binder.array(inner, target)),
-            item => self.expr(item),
+            item if target.is_some() => self.expr(item),
+            item => self.value(item),
         };
         let mut items = array.elem.iter().map(bind).collect::<Result<Vec<_>>>()?;
         let ty = match target {
@@ -59,6 +60,7 @@ impl<'a> Binder<'a> {
                 return Err(error.with_hint("add a cast, as in ARRAY[]::integer[]"));
             }
             None => {
+                self.adapt_to_dialect("array", &mut items)?;
                 self.mix_with_strings(items.iter_mut().collect(), "ARRAY")?;
                 self.unify(&mut items, "ARRAY")?
             }

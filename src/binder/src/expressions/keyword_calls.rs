@@ -8,7 +8,7 @@ use crate::errors::{malformed, unsupported};
 use crate::relation::SubqueryKind;
 use model::Result;
 use scalar::table::CastContext;
-use scalar::{Base, Expr, Type};
+use scalar::{Expr, Type};
 use sqlparser::ast::{self, CeilFloorKind, DateTimeField, FunctionArg, FunctionArgExpr, TrimWhereField};
 
 pub fn trim_function(side: Option<TrimWhereField>) -> &'static str {
@@ -60,12 +60,7 @@ impl<'a> Binder<'a> {
             E::Extract { field, expr, .. } => {
                 let field =
                     if let DateTimeField::Custom(name) = field { name.value.clone() } else { field.to_string() };
-                let (field, mut source) = (field.to_lowercase(), self.expr(expr)?);
-                let is_of_time = ["hour", "minute", "sec", "milli", "micro"].iter().any(|it| field.starts_with(it));
-                if is_of_time && source.ty.base() == Base::DATE && self.catalog.is_lenient() {
-                    self.cast_in_place(&mut source, &Base::TIMESTAMP.into())?;
-                }
-                self.call("extract", [untyped(field), source])
+                self.expr(expr).and_then(|source| self.extract(untyped(field.to_lowercase()), source))
             }
             E::IsNormalized { expr, form, negated } => {
                 let arguments = [self.expr(expr)?, untyped(form.map_or("NFC".into(), |form| form.to_string()))];
@@ -76,7 +71,9 @@ impl<'a> Binder<'a> {
     }
 
     fn call_with(&mut self, name: &str, arguments: impl IntoIterator<Item = &'a ast::Expr>) -> Result<Expr> {
-        self.exprs(arguments).and_then(|values| self.call(name, values))
+        let mut values = self.exprs(arguments)?;
+        let base = self.adapt_to_dialect(name, &mut values)?;
+        self.call(name, values).and_then(|result| self.with_result_base(result, base))
     }
 
     fn escaped(&mut self, function: &str, pattern: &'a ast::Expr, escape: Option<&ast::ValueWithSpan>) -> Result<Expr> {

@@ -102,6 +102,10 @@ impl<'a> Binder<'a> {
                 let days = self.coerce(take().remove(0), &Type::INT4, CastContext::Explicit)?;
                 self.operator("+", [Expr::constant(Value::Date(0), Base::DATE.into()), days])?
             }
+            ("date_part", 2) if self.catalog.uses_iproto_dialect() => {
+                let [field, source] = exactly(name, take())?;
+                self.extract(field, source)?
+            }
             ("datepart", 2) => self.whole_date_part(exactly(name, take())?)?,
             ("to_date", 1) => self.coerce(take().remove(0), &Base::DATE.into(), CastContext::Explicit)?,
             ("to_timestamp", 1) if has_text => self.call("to_timestamp_micros", take())?,
@@ -324,6 +328,7 @@ impl<'a> Binder<'a> {
         };
         let (other, is_case) = (other.without_modifier(), form == "CASE");
         let is_word = |it: &Expr| match it.as_constant() {
+            _ if self.catalog.uses_iproto_dialect() => super::iproto::is_quoted(it),
             Some(Value::Text(text)) if it.ty.is_unknown() => text_format::read(text, &other, self.style).is_err(),
             _ => false,
         };

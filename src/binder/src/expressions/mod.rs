@@ -8,6 +8,7 @@ mod comparisons;
 mod conditionals;
 mod containers;
 mod hypothetical_sets;
+mod iproto;
 mod keyword_calls;
 mod lenient;
 mod literals;
@@ -137,7 +138,8 @@ impl<'a> Binder<'a> {
         if operator == UnaryOperator::Not {
             return Ok(self.condition(operand, "NOT")?.negated_if(true));
         }
-        let operand = self.expr(operand)?;
+        // A plus is part of a literal, as a minus is.
+        let operand = if operator == UnaryOperator::Plus { self.expr(operand) } else { self.value(operand) }?;
         self.operator(&operator.to_string(), [operand])
     }
 

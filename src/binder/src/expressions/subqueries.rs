@@ -69,7 +69,7 @@ impl<'a> Binder<'a> {
         let query = self.without_recursion("a subquery", |binder| binder.typed_query(query))?;
         let outer: BTreeSet<_> = self.references_since(start).map(|reference| reference.id).collect();
         let outer: Vec<Expr> = outer.into_iter().map(|id| self.column(id)).collect();
-        let columns: Vec<_> = query.outputs.iter().map(|output| self.new_column(output.value.ty.clone())).collect();
+        let columns: Vec<_> = query.outputs.iter().map(|output| self.new_column_for(&output.value)).collect();
         let values = columns.iter().map(|id| self.column(*id)).collect();
         self.subqueries.push(Subquery { kind, query, columns });
         Ok((Expr::predicate(Operation::Subquery(self.subqueries.len() - 1), outer), values))

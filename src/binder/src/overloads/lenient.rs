@@ -38,7 +38,7 @@ const ASSUMED_TYPES: [Base; 6] = [Base::TEXT, Base::INT4, Base::JSONB, Base::TEX
 /// Only so many are each tried alone.
 const UNTYPED_ARGUMENTS_MAX: usize = 4;
 
-fn is_listed(name: &str, names: &str) -> bool {
+pub fn is_listed(name: &str, names: &str) -> bool {
     names.split_whitespace().any(|listed| listed == name)
 }
 
@@ -67,6 +67,7 @@ fn cost(entry: &Entry, position: usize, target: &Type, types: &[&Type]) -> Optio
     let takes_json = name.starts_with("->") || name.starts_with("#>") || name.starts_with("json");
     match (source.base(), target.base()) {
         (Base::INT8, Base::INT4) => Some(1),
+        (Base::INT8_ARRAY, Base::INT4_ARRAY) if entry.kind == Kind::Function => Some(1),
         (from, Base::INT8) if matches!(from, Base::OID | Base::XID) || from.is_oid_alias() => Some(0),
         // The functions of the catalog have no bodies.
         (Base::INT4 | Base::INT8, Base::INT2) if entry.body.is_none() => Some(1),
@@ -147,6 +148,10 @@ fn among_entries(name: &str, is_operator: bool, arguments: &Arguments) -> Result
     }
     let lenient = resolve_call(name, candidates(builtins().lenient_by_name(name), is_operator, arguments), arguments);
     if is_missing(&lenient) { strict } else { lenient }
+}
+
+pub fn in_rust_dialect(pattern: Expr) -> Result<Expr> {
+    syntax_call("in_rust_dialect(text)", vec![pattern], Type::TEXT)
 }
 
 fn is_comparison(name: &str) -> bool {
@@ -250,7 +255,8 @@ impl Binder<'_> {
         let other_types = match error.sqlstate() {
             sqlstate::UNDEFINED_FUNCTION => {
                 let usual = with_texts_or_elements(name, &types_of(arguments));
-                std::iter::once(usual).chain(with_variable_as_literal(name, &arguments.values)).collect()
+                let retyped = self.types_for_untyped_text(name, &arguments.values);
+                [usual].into_iter().chain(with_variable_as_literal(name, &arguments.values)).chain(retyped).collect()
             }
             sqlstate::AMBIGUOUS_FUNCTION | sqlstate::DATATYPE_MISMATCH => with_assumed_types(name, &arguments.values),
             _ => Vec::new(),
@@ -269,7 +275,9 @@ impl Binder<'_> {
                 return self.with_conversions(name, is_operator, arguments);
             }
         }
-        Err(error)
+        let is_known = is_operator || builtins().by_name(name).chain(builtins().lenient_by_name(name)).next().is_some();
+        let has_wrong_types = is_known && error.code == Code::NoSuchFunction;
+        Err(if has_wrong_types { self.with_iproto_code(error, Code::WrongType) } else { error })
     }
 
     fn with_conversions(&mut self, name: &str, is_operator: bool, arguments: &mut Arguments) -> Result<Resolved> {
@@ -317,7 +325,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Lets a call take a regular expression that only the dialect of the `regex` crate accepts, such as `\p{L}`.
+    /// Lets a call take a regular expression that only the dialect of the `regex` crate accepts, such as `\p{L}`. Over
+    /// IPROTO, that dialect comes first.
     pub(super) fn allow_either_dialect(&mut self, entry: &Entry, operands: &mut [Expr]) -> Result<()> {
         let name = entry.signature.name.as_str();
         let has_pattern = name.starts_with("regexp_")
@@ -325,6 +334,10 @@ impl Binder<'_> {
             || entry.id == "substring(text,text)";
         let [_, pattern, rest @ ..] = operands else { return Ok(()) };
         if !has_pattern || !self.catalog.is_lenient() || !pattern.ty.is_same(&Type::TEXT) {
+            return Ok(());
+        }
+        if self.catalog.uses_iproto_dialect() {
+            *pattern = in_rust_dialect(std::mem::replace(pattern, Expr::boolean(false)))?;
             return Ok(());
         }
         let flags = match rest.iter().skip(usize::from(name == "regexp_replace")).find(|it| it.ty.is_same(&Type::TEXT))

@@ -5,7 +5,7 @@ mod polymorphism;
 mod ranking;
 mod routines;
 
-pub use lenient::{is_read_from_strings, is_stored_as_text, is_temporal};
+pub use lenient::{in_rust_dialect, is_listed, is_read_from_strings, is_stored_as_text, is_temporal};
 pub use polymorphism::array_of;
 pub use routines::{ResultShape, RoutineDescription, RoutineParameter};
 
@@ -159,6 +159,9 @@ impl Binder<'_> {
         let is_time = |it: &Expr| is_temporal(&it.ty) || it.ty.base() == scalar::Base::INTERVAL;
         if name == "+" && N == 1 && self.catalog.is_lenient() && is_time(&arguments.values[0]) {
             return Ok(arguments.values.remove(0));
+        }
+        if name == "||" && self.catalog.is_lenient() {
+            self.read_appended_string(&mut arguments.values)?;
         }
         let resolved = self.choose(name, true, &mut arguments)?;
         // PostgreSQL inlines these, so that `text || integer` is immutable.

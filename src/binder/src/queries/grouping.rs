@@ -126,7 +126,7 @@ impl<'a> Binder<'a> {
         }
         let column = match value.operation {
             Operation::Column(id) if self.level.items.iter().flat_map(|item| &item.columns).any(|it| it.id == id) => id,
-            _ => self.new_column(value.ty.clone()),
+            _ => self.new_column_for(&value),
         };
         groups.keys.push(Computed { column, value });
         groups.outputs.push(output);

@@ -102,6 +102,9 @@ impl<'a> Binder<'a> {
     /// Gives the rows of a source their columns.
     fn source(&mut self, source: Source, fields: Vec<Field>, name: Option<String>) -> Result<(Relation, FromItem)> {
         let columns = self.new_columns(fields.into_iter())?;
+        for (position, column) in columns.iter().enumerate() {
+            self.columns[column.id.0].is_always_null = self.has_null_column(&source, position);
+        }
         for (column, domain) in columns.iter().zip(self.domains_of_source(&source)) {
             self.columns[column.id.0].domain = domain;
         }
@@ -111,6 +114,10 @@ impl<'a> Binder<'a> {
     fn values(&mut self, values: &'a ast::Values) -> Result<(Source, Vec<Field>)> {
         self.level.clause = Clause::Plain("VALUES");
         let mut rows = values.rows.iter().map(|row| self.row_values(row)).collect::<Result<Vec<_>>>()?;
+        // With `table.*` a row has more values than items.
+        for (row, written) in rows.iter_mut().zip(&values.rows).filter(|(row, written)| row.len() == written.len()) {
+            row.iter_mut().zip(written.iter()).try_for_each(|(value, written)| self.widen_literal(written, value))?;
+        }
         let width = rows.first().map_or(0, Vec::len);
         if rows.iter().any(|row| row.len() != width) {
             return Err(malformed("VALUES lists must all be the same length"));

@@ -102,6 +102,15 @@ fn is_literal(key: &ast::Expr) -> bool {
     }
 }
 
+/// A string, a boolean or NULL; in GROUP BY, also a number with a fraction.
+fn is_constant_key(key: &ast::Expr, clause: &str) -> bool {
+    let ast::Expr::Value(literal) = key else { return false };
+    match &literal.value {
+        ast::Value::Number(digits, _) => clause == "GROUP BY" && digits.contains('.'),
+        _ => is_literal(key),
+    }
+}
+
 impl<'a> Binder<'a> {
     /// Checks a key by which rows are sorted or grouped.
     pub(crate) fn comparable(&mut self, key: Expr) -> Result<Expr> {
@@ -138,6 +147,8 @@ impl<'a> Binder<'a> {
                     && find_column(exposed_columns(&self.level.items), &folded(name)).map_err(at(name.span))?.is_some();
                 if is_input { None } else { output_named(name, items, clause)? }
             }
+            // PostgreSQL rejects a constant that is no position.
+            _ if self.catalog.is_lenient() && is_constant_key(key, clause) => None,
             _ if is_literal(key) => Some(self.output_position(key, items.len(), clause)?),
             // Subqueries get new numbers each time, so their typed trees would differ.
             _ => items.iter().position(|item| item.written == Some(key)),

@@ -195,9 +195,10 @@ impl<'a> Binder<'a> {
             return outputs.map(expanded);
         }
         refuse_literal_as_alias(item, self.catalog)?;
-        let value = self.expr(expr)?;
+        let value = self.value(expr)?;
         let name = alias.or_else(|| self.called_name(expr));
         let name = name.unwrap_or_else(|| output_name(expr, &value, &self.subqueries));
+        let value = self.as_result(expr, value)?;
         Ok(vec![SelectItem { output: Output { name, value }, written: Some(expr) }])
     }
 
@@ -278,7 +279,7 @@ impl<'a> Binder<'a> {
             let column = match computed.iter().find(|it| it.value == *key && output.is_none()) {
                 Some(equal) => equal.column,
                 None => {
-                    let column = self.new_column(key.ty.clone());
+                    let column = self.new_column_for(key);
                     computed.push(Computed { column, value: key.clone() });
                     column
                 }

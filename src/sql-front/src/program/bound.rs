@@ -13,12 +13,12 @@ use model::expression::{Evaluator, SqlExpression};
 use model::types::TypeSpelling;
 use model::{Code, ColumnType, Error, Result, Value};
 use postgres::datetime::DateOrder;
-use postgres::dialect::Dialect;
 use postgres::values::Style;
 use scalar::evaluate::Inputs;
 use scalar::table::Volatility;
 use scalar::{Base, Expr, Field, Modifier, Operation, Type};
 use sql_cluster::expression::{BoundPlan, Plan, PlannedExpression};
+use sql_cluster::rules::Rules;
 use sql_syntax::balance::balance;
 use sql_syntax::dialect::PicodataDialect;
 use sqlparser::parser::Parser;
@@ -44,7 +44,10 @@ pub struct BoundExpression {
 }
 
 /// Knows only the enums among the inputs.
-pub(super) struct InputCatalog<'a>(pub &'a [ColumnType]);
+pub(super) struct InputCatalog<'a> {
+    pub inputs: &'a [ColumnType],
+    pub uses_iproto_dialect: bool,
+}
 
 impl Catalog for InputCatalog<'_> {
     fn table(&self, _: &[String]) -> Option<Arc<TableDescription>> {
@@ -52,7 +55,7 @@ impl Catalog for InputCatalog<'_> {
     }
 
     fn user_type(&self, name: &str) -> Option<Type> {
-        self.0.iter().find_map(|ty| match ty.scalar() {
+        self.inputs.iter().find_map(|ty| match ty.scalar() {
             ColumnType::Enum(definition) if definition.name == name => Some(Type::Enum(definition)),
             _ => None,
         })
@@ -60,6 +63,10 @@ impl Catalog for InputCatalog<'_> {
 
     fn is_lenient(&self) -> bool {
         true
+    }
+
+    fn uses_iproto_dialect(&self) -> bool {
+        self.uses_iproto_dialect
     }
 }
 
@@ -71,7 +78,9 @@ impl BoundExpression {
     /// Needs a deep stack.
     ///
     /// Errors: the binder's; `Unsupported` for a call that only a query can make.
-    pub fn new(text: &str, inputs: &[ColumnType], dialect: Dialect) -> Result<Self> {
+    pub fn new(text: &str, inputs: &[ColumnType], rules: Rules) -> Result<Self> {
+        let (dialect, catalog) =
+            (rules.dialect, InputCatalog { inputs, uses_iproto_dialect: rules.uses_iproto_dialect() });
         let parsed = Parser::new(&PicodataDialect).try_with_sql(text).and_then(|mut parser| parser.parse_expr());
         let mut written = parsed.map_err(|_| unsupported("it cannot be stored as text"))?;
         balance(&mut written);
@@ -81,7 +90,7 @@ impl BoundExpression {
         };
         let row = TableDescription { columns: inputs.iter().enumerate().map(field).collect(), ..Default::default() };
         let style = Style { time_zone: dialect.time_zone, date_order: dialect.date_order, ..Style::default() };
-        let tree = Binder::new(&InputCatalog(inputs), &style, Vec::new()).bind_expression(&written, &row, None)?;
+        let tree = Binder::new(&catalog, &style, Vec::new()).bind_expression(&written, &row, None)?;
         tree.nodes().try_for_each(check_node)?;
         let mut bytes = Vec::new();
         scalar::encoding::write_expr(&tree, &mut bytes);

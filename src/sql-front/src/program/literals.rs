@@ -69,7 +69,9 @@ fn parameter_types(probe: &Expr, count: usize, place: Place<'_>, style: &Style) 
     let columns = place.columns.iter().map(field).collect();
     let row = TableDescription { name: place.table.to_owned(), columns, ..Default::default() };
     let known: Vec<ColumnType> = place.columns.iter().map(|column| column.ty).chain(place.target).collect();
-    let (catalog, target) = (InputCatalog(&known), place.target.map(|ty| Type::of_column(ty, None)));
+    // Dates and times have the same types in both dialects.
+    let catalog = InputCatalog { inputs: &known, uses_iproto_dialect: false };
+    let target = place.target.map(|ty| Type::of_column(ty, None));
     let tree = Binder::new(&catalog, style, vec![Type::UNKNOWN; count]).bind_expression(probe, &row, target.as_ref());
     for node in tree.iter().flat_map(scalar::Expr::nodes) {
         if let Operation::Parameter(at) = node.operation {

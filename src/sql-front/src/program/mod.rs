@@ -262,7 +262,7 @@ pub(super) fn compile_immutable_expression(
     let reads_zone = |step: &Step| {
         let Step::Sql(sql) = step else { return false };
         let (text, inputs, rules) = (sql.text(), sql.inputs(), Rules::new(sql.rules()));
-        let is_immutable = || BoundExpression::new(text, inputs, rules.dialect).is_ok_and(|it| it.is_immutable());
+        let is_immutable = || BoundExpression::new(text, inputs, rules).is_ok_and(|it| it.is_immutable());
         [rules, Rules::old()].into_iter().all(|it| reads_time_zone(text, inputs, it))
             && !(rules.uses_binder() && is_immutable())
     };

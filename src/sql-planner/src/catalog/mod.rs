@@ -100,6 +100,10 @@ impl Catalog for SchemaCatalog<'_> {
         true
     }
 
+    fn uses_iproto_dialect(&self) -> bool {
+        self.schema.uses_binder() && !self.schema.has_postgres_types()
+    }
+
     fn has_extension(&self, extension: model::Extension) -> bool {
         self.schema.has_extension(extension)
     }

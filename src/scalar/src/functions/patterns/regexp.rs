@@ -1,6 +1,6 @@
 //! The functions `regexp_*`, and SUBSTRING with a regular expression.
 
-use super::search::{Match, compile, compile_global, in_either_dialect, is_match, matches, nth_match};
+use super::search::{Match, compile, compile_global, in_either_dialect, in_rust_dialect, is_match, matches, nth_match};
 use crate::call::{Body, body};
 use crate::errors::invalid_parameter;
 use crate::functions::strings::output::{ListSize, append};
@@ -44,6 +44,7 @@ pub(super) fn register(table: &mut Table) {
     );
     table.function("substring(text, text) -> text", body!(|text, pattern| substring(text, pattern)?));
     table.syntax("in_either_dialect(text, text) -> text", body!(|pattern, flags| in_either_dialect(pattern, flags)));
+    table.syntax("in_rust_dialect(text) -> text", body!(|pattern| in_rust_dialect(pattern)));
 }
 
 /// Adds a function of a text, a pattern, and each prefix of the optional parameters.

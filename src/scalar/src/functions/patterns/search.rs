@@ -119,6 +119,12 @@ pub fn in_either_dialect<'p>(pattern: &'p str, flags: &str) -> Cow<'p, str> {
     marked.filter(|marked| is_valid(marked)).map_or(pattern.into(), Cow::Owned)
 }
 
+/// Marks a pattern for the `regex` crate's dialect, unless it begins with the mark of either.
+pub fn in_rust_dialect(pattern: &str) -> Cow<'_, str> {
+    let has_mark = pattern.starts_with(RUST_MARK) || pattern.starts_with("***:");
+    if has_mark { pattern.into() } else { format!("{RUST_MARK}{pattern}").into() }
+}
+
 /// One match. Its ranges are in bytes.
 pub struct Match(Groups);
 

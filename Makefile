@@ -71,7 +71,7 @@ export LUA_PATH := $(ROOT)/lua/?.lua;;
 # The optimized build takes precedence over the quick one.
 export LUA_CPATH := $(BUILD)/?.so;$(QUICK)/?.so;;
 
-.PHONY: help deps deps-python deps-tests build incremental quick build-tests first-build previous-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
+.PHONY: help deps deps-python deps-tests build incremental quick build-tests first-build previous-build install install-module install-strip uninstall env run stop test test-all test-unit test-cluster sim differential \
 	random-crud conformance recordings functions lint check verify fix bench tpch chaos chaos-tpcc ledger fuzz fuzz-decoders isolation-specs regression-files clean
 
 help: ## list the targets
@@ -200,8 +200,14 @@ run: deps-python $(if $(IS_OPTIMIZED),build,quick) ## start four instances, load
 stop: ## stop the instances that `make run` started
 	@cd $(ROOT) && lua/bin/picodata demo stop
 
-test: deps-tests build-tests ## run all tests except the long ones of `make soak`
-	@status=0; $(MAKE) -s test-unit || status=1; $(MAKE) -s test-cluster || status=1; exit $$status
+# $(call run_tests,MARKERS) runs the Rust tests, and then the cluster tests that a `-m` expression of pytest selects.
+run_tests = status=0; $(MAKE) -s test-unit || status=1; $(MAKE) -s test-cluster MARKERS='$(1)' || status=1; exit $$status
+
+test: deps-tests build-tests ## run the tests that CI runs: all except the slow ones and the long ones of `make soak`
+	@$(call run_tests,not slow)
+
+test-all: deps-tests build-tests ## run the slow tests too
+	@$(call run_tests,)
 
 test-unit: ## run the Rust tests
 	PROPTEST_RNG_SEED=$(TEST_SEED) $(CARGO_TEST) --workspace --no-fail-fast
@@ -210,7 +216,7 @@ test-cluster: ## run the tests on real processes; needs `make deps-tests build-t
 	@test -x $(PYTHON) -a -e $(BUILD)/checksum.so || \
 		{ echo "The cluster tests are not built: run 'make deps-tests build-tests' first." >&2; exit 1; }
 	cd $(ROOT)/test/cluster && PICODATA_TEST_SEED=$(TEST_SEED) PYTHONHASHSEED=$(TEST_SEED) \
-		$(PYTHON) -m gate -n $(TEST_JOBS) $(TEST)
+		$(PYTHON) -m gate -n $(TEST_JOBS) -m '$(MARKERS)' $(TEST)
 
 .PHONY: stress
 # The commit that `make stress` compares the working tree with, and its number of runs.
@@ -222,7 +228,7 @@ stress: deps-tests build-tests ## run the cluster tests changed SINCE=main, RUNS
 .PHONY: soak soak-unit soak-cluster soak-previous soak-balance
 # The simulator's seeds in `make soak`, and its parts. Each part runs even if an earlier one has failed.
 SOAK_SEEDS ?= 2000
-SOAK ?= soak-unit soak-cluster soak-previous soak-balance sim differential random-crud chaos chaos-tpcc ledger fuzz
+SOAK ?= test-all soak-unit soak-cluster soak-previous soak-balance sim differential random-crud chaos chaos-tpcc ledger fuzz
 soak: deps-tests build-tests ## run the long tests, for an hour or more; SOAK='sim chaos' selects parts
 	@failed=; for part in $(SOAK); do $(MAKE) -s $$part SEEDS=$(SOAK_SEEDS) || failed+=" $$part"; done; \
 	test -z "$$failed" || { echo "failed:$$failed"; exit 1; }

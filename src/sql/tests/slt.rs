@@ -6,25 +6,29 @@ use sql::engine::runtime;
 use sql::testing::{Session, StatisticsQuality, slt};
 use std::path::PathBuf;
 
-fn files() -> Vec<PathBuf> {
+/// This file fills the memory limit many times, and stores no rows, so one replicaset is enough for it.
+const SLOW_FILE: &str = "errors.slt";
+
+fn files(replicasets: usize) -> Vec<PathBuf> {
     let folder = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this")).join("../../test/sql");
     let entries = std::fs::read_dir(&folder).expect("the folder test/sql");
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
     files.retain(|path| path.extension().is_some_and(|extension| extension == "slt"));
+    files.retain(|path| replicasets == 1 || !path.ends_with(SLOW_FILE));
     files.sort();
     assert!(!files.is_empty(), "no files in {}", folder.display());
     files
 }
 
-/// Runs all files on one kind of cluster and reports every difference.
+/// Runs the files on one kind of cluster and reports every difference.
 fn check(replicasets: usize, executor: ExecutorChoice, statistics: StatisticsQuality) {
-    check_sessions(&|| Session::new(replicasets, executor).with_statistics(statistics));
+    check_sessions(replicasets, &|| Session::new(replicasets, executor).with_statistics(statistics));
 }
 
-fn check_sessions(new_session: &dyn Fn() -> Session) {
+fn check_sessions(replicasets: usize, new_session: &dyn Fn() -> Session) {
     let runtime = runtime(2).expect("threads");
     let mut wrong = Vec::new();
-    for path in files() {
+    for path in files(replicasets) {
         let text = std::fs::read_to_string(&path).expect("a readable file");
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let session = new_session();
@@ -72,5 +76,5 @@ fn sql_logic_tests_pass_on_three_replicasets_with_datafusion_alone() {
 
 #[test]
 fn sql_logic_tests_pass_on_three_replicasets_with_shuffles_and_spilling_joins() {
-    check_sessions(&|| Session::with_forced_shuffles(3));
+    check_sessions(3, &|| Session::with_forced_shuffles(3));
 }

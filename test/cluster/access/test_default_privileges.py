@@ -39,6 +39,7 @@ GRANTS = """SELECT relname::text, replace(item::text, 'xt/', '/') FROM pg_class,
     WHERE relnamespace = 2200 ORDER BY 1, 2"""
 
 
+@pytest.mark.slow
 @pytest.mark.long_timers
 def test_new_objects_get_the_same_privileges_as_in_postgresql(factory, server):
     db = pg.start(factory.cluster(2)).wait_balanced()[0]

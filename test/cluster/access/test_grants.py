@@ -131,6 +131,7 @@ def test_removing_a_password_blocks_logins_but_keeps_open_connections(db):
     expect_error(DENIED, db.sql, "ALTER USER admin PASSWORD NULL")
 
 
+@pytest.mark.slow
 def test_a_user_without_a_password_does_not_count_toward_the_user_limit(factory):
     (db,) = factory.cluster(1).start().wait_balanced()
     for number in range(25):

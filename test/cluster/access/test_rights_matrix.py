@@ -183,6 +183,7 @@ def test_the_privilege_matrix_covers_every_function_with_per_object_checks():
     assert tried == {name for name, asks in functions() if asks == "defer_to_handler"}
 
 
+@pytest.mark.sampled(every=5)
 @pytest.mark.parametrize(("function", "arguments", "rights"), over_both_protocols(GRANTABLE), ids=str)
 def test_each_call_needs_exactly_its_listed_privileges(matrix, function, arguments, rights):
     for lacking in rights:
@@ -196,6 +197,7 @@ def test_each_call_needs_exactly_its_listed_privileges(matrix, function, argumen
     matrix.check(function, arguments, set(USERS))
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize(("function", "arguments"), over_both_protocols(OWNER_ONLY), ids=str)
 def test_owner_only_statements_are_denied_despite_all_privileges(matrix, function, arguments):
     for instance in range(4):

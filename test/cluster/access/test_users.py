@@ -269,6 +269,7 @@ def test_every_function_authorizes_its_caller(shop):
             assert (code != ACCESS_DENIED) == (user in may[check]), (user, instance.name, function, code)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(network.unavailable_reason() is not None, reason=str(network.unavailable_reason()))
 @short_and_long("revocations", 100, 1000)
 def test_no_call_that_starts_after_a_revoke_succeeds(factory, revocations):

@@ -360,6 +360,7 @@ def test_a_row_above_the_tuple_size_limit_is_refused(cluster, table):
         assert instance.call("crud.count", table, []) == 0
 
 
+@pytest.mark.sampled(every=2)
 def test_a_select_above_the_result_size_limit_is_refused(cluster, table):
     # Each select reads over 100 MB, which can outlast the default timeout on a busy machine.
     slow = {"timeout": 60}
@@ -389,6 +390,7 @@ def test_writes_continue_when_a_replica_dies(factory):
     assert replica.call("crud.count", "t", []) == 100
 
 
+@pytest.mark.slow
 def test_every_key_is_found_by_every_access_path(cluster):
     cluster[0].sql("CREATE TABLE every_key (id BIGINT PRIMARY KEY, v INT)")
     keys = list(range(1000))

@@ -86,6 +86,7 @@ def test_a_batch_larger_than_a_message_reaches_another_master(pair):
     assert gateway.sql("UPDATE t SET x = ''") == 400
 
 
+@pytest.mark.slow
 @pytest.mark.no_errors
 def test_a_statement_can_change_more_data_than_fits_in_a_message(pair):
     gateway, other, remote_keys = pair
@@ -95,6 +96,7 @@ def test_a_statement_can_change_more_data_than_fits_in_a_message(pair):
     assert gateway.sql("UPDATE t SET x = ''") == 400
 
 
+@pytest.mark.slow
 @pytest.mark.no_errors
 def test_responses_with_many_large_rows_do_not_break_the_connection(pair):
     gateway, _, remote_keys = pair
@@ -123,6 +125,7 @@ def test_responses_with_many_large_rows_do_not_break_the_connection(pair):
     gateway.sql("UPDATE t SET x = ''")
 
 
+@pytest.mark.slow
 @pytest.mark.no_errors
 def test_a_large_function_argument_is_delivered_and_an_oversized_result_is_refused(pair):
     gateway, other, remote_keys = pair
@@ -188,6 +191,7 @@ LIMITS = {
 }
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("what", LIMITS)
 @pytest.mark.no_errors
 def test_a_request_above_a_limit_is_refused_and_changes_nothing(pair, what):
@@ -241,6 +245,7 @@ def owns_all(instance, name):
     return lambda: not instance.status()["moves"] and instance.replicaset(name)["buckets"] == 2
 
 
+@pytest.mark.slow
 @pytest.mark.long_timers
 @pytest.mark.no_errors
 def test_a_bucket_larger_than_a_frame_moves_under_writes(factory):
@@ -273,6 +278,7 @@ def test_a_bucket_larger_than_a_frame_moves_under_writes(factory):
     assert "broke" not in first.log() + second.log()
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("size_bytes", [20_000_000, 280_000_000], ids=["small", "large"])
 @pytest.mark.long_timers
 def test_a_master_of_an_older_version_receives_each_bucket_in_one_message(factory, size_bytes):
@@ -295,6 +301,7 @@ def test_a_master_of_an_older_version_receives_each_bucket_in_one_message(factor
     assert "broke" not in first.log()
 
 
+@pytest.mark.slow
 def test_a_raft_snapshot_larger_than_a_message_reaches_a_joining_instance(factory):
     cluster = factory.cluster(1, memtx_memory=MEMORY_BYTES).start()
     first = cluster[0]

@@ -41,6 +41,7 @@ def listed_commands():
     return [words[:2] if re.fullmatch("[a-z-]+", "".join(words[1:2])) else words[:1] for words in lines]
 
 
+@pytest.mark.slow
 def test_every_command_has_help_and_refuses_unknown_flags(tmp_path):
     commands, page = listed_commands(), (ROOT / "docs/cli.md").read_text()
     assert ["role", "deploy"] in commands and ["set"] in commands

@@ -180,6 +180,7 @@ def modes_in(tar):
     return {member.name.split("/", 1)[1]: member.mode for member in tar if member.isfile()}
 
 
+@pytest.mark.slow
 def test_the_archive_has_the_installed_files_and_runs_from_any_folder(packages, factory, tmp_path):
     make("install", f"PREFIX={tmp_path / 'installed'}")
     with tarfile.open(packages[0]) as tar:
@@ -196,6 +197,7 @@ def test_the_archive_has_the_installed_files_and_runs_from_any_folder(packages, 
         assert instance.sql("SELECT 3") == [[3]]
 
 
+@pytest.mark.slow
 def test_the_debian_package_has_its_files_modes_and_dependencies(packages, factory, tmp_path):
     deb = packages[1]
     with tarfile.open(fileobj=io.BytesIO(subprocess.check_output(["dpkg-deb", "--fsys-tarfile", deb]))) as tar:
@@ -219,6 +221,7 @@ def test_the_debian_package_has_its_files_modes_and_dependencies(packages, facto
         assert example and set(example) <= {option["name"] for option in instance.call("options")}
 
 
+@pytest.mark.slow
 def test_both_packages_have_the_licenses_of_the_linked_crates(packages):
     path = "share/doc/picodata/third-party-licenses.txt"
     text = output_of("tar", "-xOf", packages[0], "--wildcards", f"*/{path}")
@@ -237,6 +240,7 @@ def test_both_packages_have_the_licenses_of_the_linked_crates(packages):
         assert local not in text
 
 
+@pytest.mark.slow
 def test_the_same_input_gives_the_same_packages(packages, tmp_path):
     again = make_dist(tmp_path, TZ="Asia/Tokyo", BINDIR="/elsewhere")
     for first, second in zip(packages, again, strict=True):
@@ -254,6 +258,7 @@ def test_luarocks_make_installs_a_loadable_module(tmp_path):
     assert run("help", program=tree / "bin/picodata", env=plain_environment())[0] == 0
 
 
+@pytest.mark.sampled(every=2)
 @needs_luarocks
 @pytest.mark.parametrize("rockspec", [RELEASE_ROCKSPEC, ROCKSPEC])
 def test_luarocks_installs_from_a_git_url_without_python(tmp_path, rockspec):

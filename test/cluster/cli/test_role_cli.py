@@ -144,6 +144,7 @@ def test_the_readme_example_deploys_and_calls_a_function(cluster, tmp_path):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.no_errors
 def test_the_tutorial_works_under_load(factory, tmp_path):
     db, other, *_ = factory.pairs()

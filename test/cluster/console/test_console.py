@@ -41,6 +41,7 @@ def test_login_overview_and_logout(cluster, console):
     expect(page.get_by_label("Password")).to_be_visible()
 
 
+@pytest.mark.slow
 def test_the_console_works_over_tls(factory, console, tmp_path):
     cluster = with_http(factory.cluster(1), **make_certificate(tmp_path, "console")).start()
     console.log_in(cluster[0])
@@ -90,6 +91,7 @@ def test_results_are_exact_and_stay_text(cluster, console):
     assert console.page.locator("main img").count() == 0
 
 
+@pytest.mark.slow
 def test_a_plan_shows_each_stage_with_its_slowest_instance(cluster, console):
     cluster[0].sql("CREATE TABLE staged (id INT PRIMARY KEY, k INT)")
     cluster[0].sql("INSERT INTO staged SELECT i, i % 7 FROM generate_series(1, 70) i")
@@ -105,6 +107,7 @@ def test_a_plan_shows_each_stage_with_its_slowest_instance(cluster, console):
         cluster[0].sql("DROP TABLE staged")
 
 
+@pytest.mark.slow
 def test_arrays_and_large_values_keep_their_form(cluster, console):
     console.log_in(cluster[0]).go("SQL")
     expect(console.run("""SELECT repeat('"', 4000000)""")).to_contain_text("1 row")
@@ -117,6 +120,7 @@ def test_arrays_and_large_values_keep_their_form(cluster, console):
     assert pathlib.Path(download.value.path()).read_text() == '{"s":"\\\\","n":[1.50,null,2.25],"t":["1.50"]}\n'
 
 
+@pytest.mark.slow
 def test_positions_count_in_the_whole_text(cluster, console):
     console.log_in(cluster[0]).go("SQL")
     text = "SELECT 1;\n" * 20 + "-- last\n  SELECT '\U0001f600' FROM t ORDER wrong"
@@ -147,6 +151,7 @@ def test_the_editor_splits_and_classifies_as_the_server_does(cluster, console):
     assert calls == [[text, kind == "schema"] for text, kind in splitting.CASES]
 
 
+@pytest.mark.slow
 def test_the_keyboard_alone_logs_in_completes_and_runs(cluster, console):
     page = console.open(cluster[0]).page
 
@@ -173,6 +178,7 @@ def test_the_keyboard_alone_logs_in_completes_and_runs(cluster, console):
     expect(console.panel("History").get_by_role("listitem")).to_have_text(["SELECT 1 FROM t WHERE t.amount > 10"])
 
 
+@pytest.mark.slow
 def test_a_statement_that_reads_many_rows_is_shown_with_the_index_that_it_lacks(cluster, console):
     db = cluster[0]
     db.sql("CREATE TABLE visit (id INT PRIMARY KEY, page INT)")
@@ -187,6 +193,7 @@ def test_a_statement_that_reads_many_rows_is_shown_with_the_index_that_it_lacks(
     db.sql("DROP TABLE visit")
 
 
+@pytest.mark.slow
 def test_statements_and_transactions_are_cancelled(cluster, console):
     console.log_in(cluster[0]).go("SQL")
     console.start(SLOW)
@@ -221,6 +228,7 @@ def test_a_dead_task_is_retried(cluster, console):
     expect(console.panel("Dead tasks")).to_contain_text("There are no dead tasks")
 
 
+@pytest.mark.slow
 def test_all_views_fit_360_pixels_with_100_instances_and_need_no_privileges(cluster, console):
     programs.user(cluster[0], "ann")
     page, status = console.page, status_of_100(cluster[0].status())

@@ -2,6 +2,7 @@
 
 import os
 
+import pytest
 from playwright.sync_api import expect
 
 from harness import wait_until
@@ -12,6 +13,7 @@ from harness.http import with_http
 HANG = "local fiber, path = require('fiber'), ... fiber.new(function() fiber.sleep(0.1) io.open(path) end)"
 
 
+@pytest.mark.slow
 def test_a_hung_instance_and_a_lost_majority_are_named(factory, console):
     cluster = with_http(factory.cluster(3, replication_factor=3)).start()
     cluster.wait_in_sync()
@@ -30,6 +32,7 @@ def test_a_hung_instance_and_a_lost_majority_are_named(factory, console):
     expect(console.panel("Lock waits")).to_contain_text("No answer from i2 and i3")
 
 
+@pytest.mark.slow
 def test_a_full_disk_and_a_hung_tx_thread_are_named(factory, console, disk, tmp_path):
     instance = with_http(factory.cluster(1, data_dir=str(disk.path / "data"))).start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY)")

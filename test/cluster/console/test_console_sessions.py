@@ -187,6 +187,7 @@ def test_the_editor_cancels_a_lock_wait_and_recovers_a_lost_response(one, holder
     assert values(one) == INCREMENTED
 
 
+@pytest.mark.slow
 def test_the_editor_refuses_the_rest_of_a_lost_transaction(one, console):
     def log_in_again():
         console.click("Log out")
@@ -205,6 +206,7 @@ def test_the_editor_refuses_the_rest_of_a_lost_transaction(one, console):
     assert (questions, values(one)) == (["beforeunload"], UNCHANGED)
 
 
+@pytest.mark.slow
 def test_the_editor_asks_before_it_changes_all_rows(one, console):
     console.log_in(one).go("SQL")
     for text in [
@@ -247,6 +249,7 @@ def test_activity_shows_the_statements_and_clients_of_transactions_over_iproto(o
         holder.sql("ROLLBACK")
 
 
+@pytest.mark.slow
 def test_the_header_chooses_the_database_of_the_editor_and_of_the_tables(one, console):
     name, chooser = "r&d/1 +", console.page.get_by_label("Database", exact=True)
     one.sql(f'CREATE DATABASE "{name}"')

@@ -17,6 +17,7 @@ def create_original(instance):
     return dump(instance, "original")
 
 
+@pytest.mark.slow
 @pytest.mark.default_timers
 @pytest.mark.parametrize("point", ["reshard.stored", pytest.param("schema.rows_prepared", marks=pytest.mark.soak)])
 def test_a_master_crashes_while_a_template_is_copied(factory, point):
@@ -49,6 +50,7 @@ def test_a_cancelled_copy_leaves_its_template_as_it_was(factory):
     wait_nothing_left(cluster)
 
 
+@pytest.mark.slow
 def test_rows_move_between_replicasets_and_tiers(factory):
     cluster = pg.start(factory.cluster(1), tls=False)
     expected = create_original(cluster[0])

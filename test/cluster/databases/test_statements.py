@@ -102,6 +102,7 @@ def test_a_database_with_sessions_is_only_dropped_by_force(admin, connect):
     assert sqlstate(connect("busy"), "TABLE t") == "42P01"
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("template", ["original", "postgres"])
 def test_a_copy_equals_its_template_and_is_independent(cluster, admin, connect, template):
     admin.execute(USERS)

@@ -1,5 +1,7 @@
 """PostgreSQL's programs, backups and our command work with several databases."""
 
+import pytest
+
 from databases.shop import SCHEMA, USERS, dump, log_in, rows, run
 from harness import backups, cli, pg
 
@@ -13,6 +15,7 @@ def fill(cluster, admin):
             db.execute(f"GRANT SELECT ON item TO bob; ALTER DATABASE {name} SET lock_timeout = {n}000")
 
 
+@pytest.mark.slow
 def test_pg_dumpall_brings_dropped_databases_back(cluster, admin):
     fill(cluster, admin)
     admin.execute("REVOKE CONNECT ON DATABASE two FROM PUBLIC; GRANT CREATE ON DATABASE three TO bob")
@@ -29,6 +32,7 @@ def test_pg_dumpall_brings_dropped_databases_back(cluster, admin):
     assert rows(admin, "SELECT rolcreatedb FROM pg_roles WHERE rolname = 'ann'") == [(True,)]
 
 
+@pytest.mark.slow
 def test_a_backup_has_all_databases(factory, tmp_path):
     source, target = (pg.start(factory.cluster(size), tls=False).wait_balanced() for size in (2, 1))
     with pg.connect(source[0]) as admin:

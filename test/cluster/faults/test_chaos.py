@@ -30,6 +30,7 @@ def test_nothing_acknowledged_is_lost_when_instances_die_and_stop(tmp_path, seco
     check(tmp_path, seconds, seed=1, with_network=False)
 
 
+@pytest.mark.slow
 @short_and_long("seconds", 12, 45)
 def test_nothing_acknowledged_is_lost_in_network_partitions(tmp_path, seconds):
     reason = network.unavailable_reason()
@@ -38,10 +39,12 @@ def test_nothing_acknowledged_is_lost_in_network_partitions(tmp_path, seconds):
     check(tmp_path, seconds, "partitions", seed=2, with_network=True)
 
 
+@pytest.mark.slow
 @short_and_long("seconds", 20, 45)
 def test_no_row_is_lost_duplicated_or_misplaced_while_weights_tiers_and_rules_change(tmp_path, seconds):
     check(tmp_path, seconds, seed=3, with_network=not network.unavailable_reason(), has_tiers=True)
 
 
+@pytest.mark.slow
 def test_each_task_takes_effect_once_under_all_faults(tmp_path):
     print(ledger.run(tmp_path, tasks=1000, seed=1, rate=500))

@@ -302,6 +302,7 @@ def writer(scenario):
     scenario.first = next(writer.keys)
 
 
+@pytest.mark.sampled(every=5)
 @pytest.mark.parametrize("point", POINTS)
 def test_no_acknowledged_write_is_lost_after_a_crash_at_a_failpoint(scenario, writer, point):
     wait_until(lambda: len(writer.acknowledged) > 5, "writes before", SETTLE_S)

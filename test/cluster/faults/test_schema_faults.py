@@ -129,6 +129,7 @@ def cause_fault(cluster, net, rng, number):
     end()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(network.unavailable_reason() is not None, reason=str(network.unavailable_reason()))
 @short_and_long("rounds", 4, ROUNDS)
 def test_each_change_is_applied_on_all_instances_or_on_none(factory, rounds):

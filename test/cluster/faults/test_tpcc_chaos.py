@@ -29,5 +29,6 @@ def test_lost_and_invented_effects_are_noticed(monkeypatch, stored, violations):
     assert len(list(tpcc_load.check_effects(stored, collections.Counter("l"), [terminal]))) == violations
 
 
+@pytest.mark.slow
 def test_tpcc_and_constraints_hold_through_faults_in_commits_and_a_move(tmp_path):
     assert tpcc_chaos.run(tmp_path, seed=1, kinds=["commits", "moves", "commits"], pause_ms=1) == []

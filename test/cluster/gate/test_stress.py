@@ -19,6 +19,7 @@ def suite(tmp_path):
     return suite
 
 
+@pytest.mark.slow
 def test_only_new_and_changed_files_are_repeated(suite):
     status, lines = suite.run(*STRESS)
     assert status == 1 and "No test file differs from main" in lines[-1]
@@ -29,6 +30,7 @@ def test_only_new_and_changed_files_are_repeated(suite):
     assert [suite.runs(name) for name in ("same", "changed", "new")] == [0, 2, 2]
 
 
+@pytest.mark.slow
 def test_a_stall_fails_the_run(suite):
     suite.add_once("new", 'fail_with("TIMEOUT")')
     assert (suite.run(*STRESS)[0], suite.runs("new")) == (1, 1)

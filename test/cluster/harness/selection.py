@@ -1,9 +1,11 @@
 """A pytest plugin that marks each test with its topic, selects and orders the tests, and reports time by topic.
 
-A topic is a folder of test/cluster that contains tests.
+A topic is a folder of test/cluster that contains tests. Of a test with the marker `sampled(every=N)`, the first case
+and each Nth after it are ordinary tests, and the others get the marker `slow`.
 """
 
 import collections
+import gc
 
 import pytest
 
@@ -19,7 +21,10 @@ SLOWEST_FILES = {
     "test_failover.py",
     "test_program_faults.py",
     "test_cli.py",
+    "test_binding.py",
 }
+# The number of cases so far of each test in a file or class.
+COLLECTED_CASES = pytest.StashKey[collections.Counter]()
 
 
 def topic_of(node_id):
@@ -33,6 +38,11 @@ def pytest_configure(config):
 
 def pytest_itemcollected(item):
     item.add_marker(topic_of(item.nodeid))
+    if sampled := item.get_closest_marker("sampled"):
+        cases = item.parent.stash.setdefault(COLLECTED_CASES, collections.Counter())
+        if cases[item.originalname] % sampled.kwargs["every"]:
+            item.add_marker("slow")
+        cases[item.originalname] += 1
 
 
 def pytest_collection_modifyitems(config, items):
@@ -41,6 +51,11 @@ def pytest_collection_modifyitems(config, items):
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("soak")])
         items[:] = [item for item in items if not item.get_closest_marker("soak")]
     items.sort(key=lambda item: item.path.name not in SLOWEST_FILES)
+
+
+def pytest_collection_finish():
+    # The thousands of collected tests live until the end, and each full garbage collection would visit them again.
+    gc.freeze()
 
 
 def pytest_terminal_summary(terminalreporter):

@@ -1,5 +1,6 @@
 """The module loads into an unmodified Tarantool and needs no symbol that Tarantool lacks."""
 
+import functools
 import re
 import shutil
 import subprocess
@@ -21,6 +22,7 @@ def symbols(path, *options):
     return {(line.split()[-2], line.split()[-1].split("@")[0]) for line in lines}
 
 
+@functools.cache
 def host_symbols():
     """Returns the symbols exported by the tarantool binary and the libraries that it links."""
     binary = shutil.which("tarantool")

@@ -19,6 +19,7 @@ def in_sync_members(db):
     return sorted(r["in_sync"] for r in db.status()["replicasets"] if r["buckets"])
 
 
+@pytest.mark.slow
 def test_six_instances_in_three_zones_form_three_cross_zone_replicasets(factory):
     cluster = start_and_fill(factory.cluster(1, replication_factor=2, failure_domain={"region": "eu", "zone": "a"}))
     for zone in "abbcc":
@@ -127,6 +128,7 @@ def test_several_instances_can_be_expelled_together_and_an_expel_can_be_cancelle
     assert "has left" in expect_error("ARGUMENT", db.call, "expel", "i3", {"cancel": True})
 
 
+@pytest.mark.slow
 def test_masters_spread_over_hosts_return_after_restarts_and_follow_the_tier_option(factory):
     cluster = start_and_fill(factory.cluster(1, replication_factor=2, failure_domain={"host": "a"}))
     db = cluster[0]

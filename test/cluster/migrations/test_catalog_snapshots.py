@@ -39,6 +39,7 @@ def shop(cluster, sessions):
     sessions[0].execute("DROP DATABASE shop (FORCE)")
 
 
+@pytest.mark.slow
 def test_later_changes_are_hidden_from_a_transaction_and_from_its_importers(cluster, shop):
     exporter, reader, writer = shop
     writer.execute(SCHEMA.format(n=1))

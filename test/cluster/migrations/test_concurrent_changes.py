@@ -252,6 +252,7 @@ def test_a_kill_with_three_pending_changes(cluster, run, victim):
     assert all(it.eval("return box.cfg.checkpoint_interval > 0")[0] for it in cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "clause, rows", [("", 12_000), soak("DISTRIBUTED GLOBALLY", 1_000), soak("USING vinyl", 12_000)]
 )

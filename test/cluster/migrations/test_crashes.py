@@ -102,6 +102,7 @@ def test_a_draft_that_ends_before_its_coordinator_has_seen_it_fails_the_transact
     assert (error, schemas) == ("40001", [])
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("end, expected", [("COMMIT", ALL), ("ROLLBACK", NOTHING)])
 def test_buckets_move_beside_a_draft(factory, end, expected):
     cluster = pg.start(factory.cluster(2), tls=False).wait_balanced()

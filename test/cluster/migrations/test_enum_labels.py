@@ -73,6 +73,7 @@ SCRIPTS = {
 }
 
 
+@pytest.mark.sampled(every=3)
 @in_both_modes
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_a_renamed_label_has_postgresqls_results(cluster, server, name, in_transaction):

@@ -148,6 +148,7 @@ SCRIPTS = {
 }
 
 
+@pytest.mark.sampled(every=3)
 @in_both_modes
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_a_new_type_of_a_key_has_postgresqls_results(cluster, server, name, in_transaction):

@@ -18,6 +18,7 @@ def load(db, first_mib, end_mib):
         db.execute(LOAD, [at, at + 10])
 
 
+@pytest.mark.slow
 def test_half_of_the_free_memory_is_the_limit(factory):
     cluster = pg.start(factory.cluster(1, memtx_memory=800 * MIB), tls=False).wait_balanced()
     with connect(cluster[0]) as db:

@@ -82,6 +82,7 @@ def test_the_loss_of_its_instance_undoes_it(cluster, sessions, change):
     assert value(sessions[1], "SELECT pg_typeof(v)::text FROM t LIMIT 1") == "integer"
 
 
+@pytest.mark.slow
 def test_rows_that_a_cursor_keeps_after_a_move_delay_no_change(factory):
     cluster = pg.start(factory.cluster(2), tls=False).wait_balanced()
     with connect(cluster[0]) as db, contextlib.closing(connect(cluster[0])) as report:

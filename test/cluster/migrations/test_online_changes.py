@@ -134,6 +134,7 @@ def test_a_snapshot_whose_rows_may_not_fit_gets_a_conflict(sessions, change):
     assert sqlstate(reader, "TABLE t") == "40001"
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ"])
 @pytest.mark.parametrize(
     "rest", ["", "WHERE v BETWEEN 1 AND 99999", "WHERE id > 1 UNION ALL SELECT * FROM w WHERE v + 0 = 1"]
@@ -168,6 +169,7 @@ MIGRATIONS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.no_errors
 @pytest.mark.timeout(1_800)
 @short_and_long("rows", 10_000, 300_000)

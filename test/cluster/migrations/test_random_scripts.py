@@ -13,6 +13,7 @@ SEED = os.environ.get("PICODATA_TEST_SEED", "1")
 SCRIPTS_PER_ROUND = 5
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(14_400)
 @short_and_long("rounds", 8, 4_000)
 def test_random_scripts_agree_with_postgresql(cluster, server, rounds):

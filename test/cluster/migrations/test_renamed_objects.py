@@ -95,6 +95,7 @@ INSERT INTO t (id, s) VALUES (1, 'small'), (2, 'large')
 DROP TYPE sorts.size -- 2BP01"""
 
 
+@pytest.mark.sampled(every=3)
 @in_both_modes
 @pytest.mark.parametrize("script", [TYPES, FUNCTIONS, STRINGS, SCHEMA], ids=["types", "functions", "strings", "schema"])
 def test_definitions_keep_their_meaning(cluster, server, script, in_transaction):

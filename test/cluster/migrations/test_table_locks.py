@@ -42,6 +42,7 @@ def conflicts(first, second, pairs):
     return found
 
 
+@pytest.mark.slow
 def test_modes_and_statements_conflict_as_in_postgresql(sessions, server):
     locks = [f"LOCK t IN {mode} MODE NOWAIT" for mode in MODES]
     pairs = [*itertools.product(locks + STATEMENTS, locks), *itertools.product(locks, STATEMENTS)]

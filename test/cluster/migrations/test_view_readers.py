@@ -55,6 +55,7 @@ UPDATE renamed SET t = t + 10"""
 VIEWS = "SELECT viewname::text FROM pg_views WHERE schemaname = 'side'"
 
 
+@pytest.mark.sampled(every=2)
 @in_both_modes
 def test_views_keep_their_rows_through_renames_and_drops(cluster, server, in_transaction):
     views = "".join(f"\nCREATE VIEW v{at} AS {query}" for at, query in enumerate([*QUERIES, "SELECT * FROM v0"]))

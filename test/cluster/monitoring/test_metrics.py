@@ -208,6 +208,7 @@ def test_the_dashboard_and_the_alerts_use_only_documented_metrics():
         assert len(used) > 20 and set(used) <= DOCUMENTED, set(used) - DOCUMENTED
 
 
+@pytest.mark.slow
 def test_the_alert_rules_pass_their_unit_tests():
     command = ["promtool", "test", "rules", ROOT / "test/cluster/monitoring/alerts_test.yml"]
     checked = subprocess.run(command, capture_output=True, text=True)

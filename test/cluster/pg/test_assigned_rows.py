@@ -44,6 +44,7 @@ def tables(pair):
     return pair
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize(
     "write",
     [

@@ -42,6 +42,7 @@ def literal(ty):
     return f"ARRAY['{VALUES[ty[:-2]]}', NULL]::{ty}" if ty.endswith("[]") else f"'{VALUES[ty]}'"
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("place", PLACES)
 def test_each_assignment_cast_has_the_value_of_postgresql(pair, place):
     columns = ", ".join(f"c{at} {ty}" for at, ty in enumerate(TYPES))

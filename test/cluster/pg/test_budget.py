@@ -116,6 +116,7 @@ def test_planning_stops_at_the_memory_limit(instance, db):
         db.execute(huge_inputs.repeated(huge_inputs.LISTS["WITH RECURSIVE"], 30))
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize(
     "query",
     [
@@ -170,6 +171,7 @@ def beside_reads(instance, db, write, *args):
     return result
 
 
+@pytest.mark.slow
 def test_costly_checks_let_other_requests_run(instance, db):
     db.execute("CREATE TABLE costly (id INT PRIMARY KEY, s TEXT CHECK (md5(repeat(s, 800000)) <> ''))")
     db.execute("CREATE TABLE filled (id INT PRIMARY KEY, s TEXT DEFAULT md5(repeat(random()::text, 250000)))")
@@ -219,6 +221,7 @@ def test_costly_checks_in_a_procedure_let_other_requests_run(instance, db):
     assert value(db, "SELECT count(*) FROM stored") == 80
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("call", ["lag(g, {}) OVER ()", "lead(g, {}) OVER ()", "count(g) OVER (ROWS {} PRECEDING)"])
 def test_a_moving_frame_counts_toward_the_memory_limit(instance, db, call):
     rows = "SELECT g«, g | # c#» FROM generate_series(1, 700000) g"

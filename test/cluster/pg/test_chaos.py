@@ -5,6 +5,7 @@ import itertools
 import random
 
 import psycopg
+import pytest
 
 from harness import pg
 from harness.soak import short_and_long
@@ -106,6 +107,7 @@ def check_transfers(db, clients):
     assert dict(db.sql("SELECT id, balance FROM accounts")) == balances
 
 
+@pytest.mark.slow
 @short_and_long("rounds", 2, 30)
 def test_money_is_conserved_and_each_acknowledged_transfer_happens_once(factory, rounds):
     cluster = pg.start(factory.cluster(4, replication_factor=2), tls=False).wait_balanced()

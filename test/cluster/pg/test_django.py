@@ -74,6 +74,7 @@ def submit(page, button, answer):
     expect(page.locator("body")).to_contain_text(answer)
 
 
+@pytest.mark.slow
 def test_a_project_is_migrated_and_edited_while_masters_are_killed(factory, tmp_path):
     cluster = pg.start(factory.cluster(4, replication_factor=2, cluster="demo"), tls=False).wait_balanced()
     cluster.wait_in_sync()

@@ -78,6 +78,7 @@ def load(address, schema, script):
         return [sorted(connection.execute(text).fetchall()) for text in texts]
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("schema", ["shop", "public"])
 @pytest.mark.parametrize("source", ["picodata", "postgresql"])
 def test_both_servers_load_a_dump_of_views(addresses, source, schema):

@@ -114,6 +114,7 @@ LIMITS = ["LIMIT 1", "LIMIT 2 OFFSET 1", "LIMIT 100", "LIMIT (SELECT 2)", "LIMIT
 CALLS = ["SELECT seen FROM log ORDER BY seen", "SELECT nextval('numbers')", "DELETE FROM log"]
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("query", CONDITIONS)
 def test_a_limit_stops_the_calls_of_a_condition(pair, query):
     execute_in_both(pair, DEFINITIONS)

@@ -55,6 +55,7 @@ def ty(request, pair):
     return request.param
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("zone", ["UTC", "America/New_York"])
 @pytest.mark.parametrize("executor", EXECUTORS)
 def test_queries(pair, ty, executor, zone):
@@ -89,6 +90,7 @@ def test_a_frame_with_an_offset_refuses_an_infinite_key(pg_cluster, pair, ty):
         pg_cluster[0].sql(query.format(0))
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("executor", EXECUTORS)
 @pytest.mark.parametrize("clause", ["", "USING vinyl", "DISTRIBUTED GLOBALLY"])
 def test_keys(pair, ty, clause, executor):
@@ -171,6 +173,7 @@ def test_definitions_and_routines(pair, ty):
     )
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("executor", EXECUTORS)
 def test_iproto_gives_the_right_value_or_an_error(pg_cluster, pair, ty, executor):
     def sql(text):

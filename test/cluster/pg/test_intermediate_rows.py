@@ -95,6 +95,7 @@ WRITES = [
 ]
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("declared", VALUES)
 def test_values_of_each_type(pair, declared):
     rows = [f"({at}, '{value}')" for at, value in enumerate(VALUES[declared], 1)]

@@ -28,6 +28,7 @@ def observations(command, url):
     return dict(line.split(": ", 1) for line in done.stdout.splitlines())
 
 
+@pytest.mark.slow
 def test_jdbc(pg_cluster, reference):
     found = pg.parameters(pg_cluster[0])
     options = urllib.parse.urlencode({name: found[name] for name in ("user", "password", "sslmode", "sslrootcert")})

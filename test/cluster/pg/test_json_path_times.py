@@ -26,6 +26,7 @@ def call(function, document, path, *more):
     return f"SELECT {function}(%s::text::jsonb, %s::text::jsonpath{''.join(more)})", [json.dumps(document), path]
 
 
+@pytest.mark.slow
 def test_reading(pair):
     paths = [(text, "$.datetime()" + end) for text in TEXTS for end in ("", ".type()")]
     templated = [*NAMED, *((text, template) for text in TEXTS[::3] for template in TEMPLATES)]

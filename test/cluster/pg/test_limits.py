@@ -27,6 +27,7 @@ def accepted(client, texts):
     return None
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize(
     ("statement", "count"),
     [("PREPARE s{} /*{}*/ AS SELECT 1", 1), ("DECLARE s{} /*{}*/ CURSOR WITH HOLD FOR SELECT 1", 5)],

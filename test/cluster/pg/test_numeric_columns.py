@@ -199,6 +199,7 @@ def test_a_foreign_key_is_compared_by_value(pair, parent, child):
     assert_same(pair, statements)
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("wide_share", [0, 0.02, 0.3])
 def test_indexes_change_no_result(pair, wide_share):
     rng = random.Random(75)

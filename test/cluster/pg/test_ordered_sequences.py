@@ -107,6 +107,7 @@ def test_a_leader_that_applies_a_rollback_late_gives_no_value_of_the_undone_rest
         assert not failpoint.exists()
 
 
+@pytest.mark.slow
 @short_and_long("rounds", 2, 30)
 def test_no_value_comes_twice_or_late_while_leaders_are_killed_and_paused(factory, rounds):
     cluster = pg.start(factory.cluster(3, replication_factor=3), tls=False)

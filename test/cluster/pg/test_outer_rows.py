@@ -41,6 +41,7 @@ READERS = [
 ]
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("reader", READERS)
 def test_a_subquery_finds_rows_that_a_second_reading_could_miss(tree, reader):
     for rows in UNSTABLE:
@@ -78,6 +79,7 @@ RECURSION = (
 )
 
 
+@pytest.mark.slow
 def test_subqueries_in_a_recursive_term(tree):
     term = "SELECT t.id, path || t.id, {} FROM r JOIN t ON t.parent = r.id WHERE {}"
     terms = [term.format(*case) for case in itertools.product(VALUES, CONDITIONS)]

@@ -2,6 +2,8 @@
 
 import itertools
 
+import pytest
+
 from pg.comparison import assert_same, execute_in_both
 
 TABLES = """CREATE TYPE mood AS ENUM ('ok', 'sad');
@@ -32,6 +34,7 @@ def test_a_record_stays_one(pair):
     assert_same(pair, [text.format(record="t", use=use) for text, use in itertools.product(PASSAGES, fields)])
 
 
+@pytest.mark.slow
 def test_a_column_of_using_in_a_view_has_the_common_type(pair, pg_cluster):
     execute_in_both(pair, TABLES + ";\nCREATE FUNCTION one() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 1; END'")
     pairs = [("int", "bigint"), ("numeric(5,2)", "float8"), ("real", "int"), ("int", "numeric(3,1)")]

@@ -45,6 +45,7 @@ def scales(pg_cluster, pair):
     return pair
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("column", ["plain", "ten", "widest", "padded"])
 def test_the_rows_of_a_statement(scales, column):
     statements = [it.format(c=column) for it in STATEMENTS]

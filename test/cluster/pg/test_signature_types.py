@@ -42,6 +42,7 @@ DESCRIPTION = """SELECT proname, pg_get_function_arguments(oid), pg_get_function
     FROM pg_proc WHERE pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema) ORDER BY 1"""
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("name", VALUES)
 def test_arguments_and_results_have_the_declared_type(pair, name):
     execute_in_both(pair, DOMAINS)

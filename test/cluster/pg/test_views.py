@@ -73,6 +73,7 @@ def create_views(pair, queries):
     execute_in_both(pair, ";\n".join(f"CREATE VIEW v{at} AS {query}" for at, query in enumerate(queries)))
 
 
+@pytest.mark.slow
 def test_views_have_the_rows_of_postgresql_after_each_change(pair):
     create_views(pair, QUERIES)
     reads = [f"SELECT v::text FROM v{at} v ORDER BY 1" for at in range(len(QUERIES))]

@@ -2,6 +2,8 @@
 
 import itertools
 
+import pytest
+
 from pg.comparison import assert_same, execute_in_both
 
 TABLE = """CREATE TABLE t (id int PRIMARY KEY, g int, n numeric, b bigint, span interval, s text, a int[], j jsonb);
@@ -36,6 +38,7 @@ def over_frames(calls, windows, filters=("",)):
     return [f"SELECT {call} {clause} OVER ({window}) FROM t ORDER BY id" for call, clause, window in cases]
 
 
+@pytest.mark.slow
 def test_each_aggregate_over_each_frame(pair):
     execute_in_both(pair, TABLE.format(rows=30))
     statements = over_frames(CALLS, WINDOWS, ["", "FILTER (WHERE id % 4 > 1)"])

@@ -38,6 +38,7 @@ def over(calls, window):
     return f"SELECT id, {calls} FROM t WINDOW w AS ({window}) ORDER BY id"
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize(
     "key, units, near, far",
     [

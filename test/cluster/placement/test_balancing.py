@@ -57,6 +57,7 @@ def test_a_weight_follows_memtx_memory_unless_set_explicitly(factory):
         assert db.replicaset("default_2")["buckets"] == buckets
 
 
+@pytest.mark.slow
 @pytest.mark.long_timers
 def test_moves_stop_at_85_percent_of_memory_and_an_expel_beyond_it_is_refused(factory):
     cluster = factory.cluster(1, memtx_memory=1024 * MIB).start()
@@ -166,6 +167,7 @@ def test_rows_that_swap_unique_keys_during_a_move_arrive_intact(factory, engine)
     assert dict(db.sql("SELECT id, seat FROM t")) == seats
 
 
+@pytest.mark.slow
 @pytest.mark.long_timers
 def test_a_300_mib_bucket_moves_under_writes(factory):
     cluster = factory.cluster(2, bucket_count=1, memtx_memory=1024 * MIB).start()

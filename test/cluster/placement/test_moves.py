@@ -65,6 +65,7 @@ def test_a_new_replicaset_receives_its_share_under_load(factory):
     assert all(b < a for b, a in zip(before, after, strict=True)), "readers and writers went on during the move"
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize(
     "statement",
     ["UPDATE t SET v = v + 1", "INSERT INTO t SELECT id, v + 1 FROM t ON CONFLICT DO REPLACE"],

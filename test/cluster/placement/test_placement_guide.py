@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from harness import ROOT, wait_until
 from harness.cli import run_examples
 from harness.placement import join, wait_settled
@@ -26,6 +28,7 @@ def load_without_moves(cluster):
     db.call("balance", "on")
 
 
+@pytest.mark.slow
 def test_every_example_in_the_placement_guide_works(factory, tmp_path):
     cluster = factory.cluster(1).start()
     db = cluster[0]

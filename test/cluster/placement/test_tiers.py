@@ -72,6 +72,7 @@ def test_a_rule_keeps_rows_in_its_tier_and_queries_skip_other_tiers(tiers):
     db.sql("DROP TABLE a, b, c")
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("engine", ["memtx", "vinyl"])
 @pytest.mark.no_errors
 def test_no_request_fails_and_no_row_is_missed_during_relocations(tiers, engine):
@@ -105,6 +106,7 @@ def test_no_request_fails_and_no_row_is_missed_during_relocations(tiers, engine)
     db.sql(f"DROP TABLE {name}")
 
 
+@pytest.mark.slow
 @short_and_long("queries", 100, 1000)
 def test_random_queries_during_relocations_match_postgresql(tiers, server, queries):
     db, mover, rng, peer = tiers[0], Client(tiers[3]), random.Random(1), server.connect(f"moving_{queries}")
@@ -139,6 +141,7 @@ def test_random_queries_during_relocations_match_postgresql(tiers, server, queri
     wait_settled(db)
 
 
+@pytest.mark.slow
 def test_a_relocation_completes_after_a_master_crash_at_any_step(factory):
     file = factory.folder / "failpoint"
     cluster = start_with_tier(factory.cluster(4, 2, env={"PICODATA_FAILPOINTS": str(file)}), 2)
@@ -254,6 +257,7 @@ ASCENDING = {
 }
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("ty", ASCENDING)
 def test_a_rule_relocates_exactly_the_rows_that_match_its_condition(tiers, ty):
     db, values = tiers[0], ASCENDING[ty]
@@ -337,6 +341,7 @@ def test_invalid_tier_statements_name_the_cause_and_change_nothing(tiers):
         db.sql(text)
 
 
+@pytest.mark.slow
 def test_rows_of_a_rule_are_not_stored_elsewhere_when_its_tier_is_down_or_full(factory):
     cluster = factory.cluster(1).start()
     db, options = cluster[0], "inside = 'region=eu', can_vote = false"

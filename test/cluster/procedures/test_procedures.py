@@ -398,6 +398,7 @@ def test_recursive_routines_and_empty_names_are_refused(bank):
     assert "call it with SELECT" in error_of(admin.sql, "CALL three(1)").message
 
 
+@pytest.mark.slow
 @pytest.mark.no_errors
 def test_calls_succeed_during_concurrent_ddl(bank):
     """Instances apply a change at different times; a call authorized under other definitions is authorized again."""

@@ -180,6 +180,7 @@ def check_vinyl_tables(cluster, instance, count=VINYL_ROWS):
     assert cluster[0].call("crud.get", "filled", 17)["rows"] == [[17, 7]]
 
 
+@pytest.mark.slow
 def test_vinyl_tables_are_copied(factory):
     """Covers a joining instance, a member that lost its data, and a former master with unacknowledged rows."""
     cluster = factory.cluster(1, replication_factor=3).start()
@@ -233,6 +234,7 @@ def test_a_copy_waits_for_an_operators_backup_of_vinyl_tables(factory):
     check_vinyl_tables(cluster, replica)
 
 
+@pytest.mark.slow
 def test_a_member_that_cannot_open_its_copy_can_still_be_stopped(factory):
     """Until it is stopped, it keeps retrying with a new copy."""
     failpoint = factory.folder / "failpoint"

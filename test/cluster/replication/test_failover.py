@@ -92,6 +92,7 @@ NOTES = {
 }
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("change", NOTES)
 def test_an_old_master_detects_divergence_before_recovering_its_rows(factory, change):
     """If `picodata.followed` is unusable, it detects the divergence after recovery instead."""

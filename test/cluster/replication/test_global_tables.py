@@ -81,6 +81,7 @@ def test_an_instance_behind_the_compacted_raft_log_gets_global_tables_from_a_sna
     assert away.status()["snapshots_installed"] == 1
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("unique", ["", "UNIQUE"])
 @pytest.mark.long_timers
 def test_all_instances_keep_the_same_rows_while_an_index_is_created_and_dropped(factory, unique):
@@ -132,6 +133,7 @@ def test_all_instances_keep_the_same_rows_while_an_index_is_created_and_dropped(
     assert has_done_enough(), (rounds, written)
 
 
+@pytest.mark.slow
 @pytest.mark.long_timers
 def test_a_row_written_through_one_instance_can_be_changed_at_once_through_another(trio):
     """A change reads its rows from the local copy, which may lag slightly."""

@@ -177,6 +177,7 @@ DEATHS += [("schema", "migration.step_begins"), ("schema", "schema.rows_prepared
 DEATHS += [("rows", "commit.prepared"), ("rows", "home.decided")]
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize(("step", "point"), DEATHS)
 def test_a_migration_statement_runs_once_although_the_leader_dies(factory, tmp_path, step, point):
     file = tmp_path / "failpoints"
@@ -191,6 +192,7 @@ def test_a_migration_statement_runs_once_although_the_leader_dies(factory, tmp_p
     assert len(cluster.running()) == 3 and db.sql(check) == [[1]]
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("point", ["task.committing", "task.committed", "task.claimed", "task.delivered"])
 def test_a_master_crash_at_any_task_step_neither_repeats_nor_loses_tasks(factory, tmp_path, point):
     file = tmp_path / "failpoints"
@@ -271,6 +273,7 @@ POISONS = {
 }
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("part", POISONS)
 def test_only_the_task_that_crashes_its_instance_is_marked_dead(factory, part):
     cluster = factory.pairs()

@@ -180,6 +180,7 @@ def test_an_invalid_deploy_reports_the_reason_and_keeps_the_old_version(db, case
     assert "user" in expect_error("IN_USE", db.call, "role.drop", "bad")
 
 
+@pytest.mark.slow
 def test_a_role_of_the_maximum_size_is_deployed_intact(cluster, db):
     data = os.urandom(8 << 20).hex()[:-2000]
     deploy(db, "large", "function role.functions.tail() return role_file('a'):sub(-20) end", more={"a": data})

@@ -19,6 +19,7 @@ def fill(instance, table, kind=""):
     instance.sql(f"INSERT INTO {table} SELECT n, n, 'old' FROM generate_series(1, {ROWS}) g (n)")
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_type_change_loses_no_write_and_corrupts_no_read(cluster, kind):
     admin, table = cluster[0], f"on_{kind}"

@@ -86,6 +86,7 @@ def test_an_undone_build_leaves_no_index_on_any_member(members):
     wait_until(lambda: replica.eval("return box.space.t == nil")[0], "the replica to follow")
 
 
+@pytest.mark.slow
 def test_the_master_is_replaced_during_a_build(factory):
     cluster, master, replicas = start(factory)
     fill(master)
@@ -104,6 +105,7 @@ def test_the_master_is_replaced_during_a_build(factory):
     wait_until(lambda: all(it.eval(KEYS) == [2000, -1] for it in cluster), "the same keys on all members")
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.long_timers
 @pytest.mark.parametrize(
     "checkpoint", ["automatic", "manual", "signal and crash", pytest.param("signal", marks=pytest.mark.soak)]

@@ -201,6 +201,7 @@ class Model:
             assert sorted(found) == [self.rows[id] for id in sorted(self.rows)]
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("seed", [1, 2])
 def test_results_stay_correct_after_every_kind_of_write(cluster, seed):
     model = Model(cluster, seed)

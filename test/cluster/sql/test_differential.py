@@ -36,6 +36,7 @@ def sides(tmp_path_factory):
         yield started, reference
 
 
+@pytest.mark.slow
 @short_and_long("schemas", 1, 3)
 def test_random_analytical_queries_return_the_same_results_everywhere(sides, capsys, schemas):
     comparison = Comparison(*sides)
@@ -55,6 +56,7 @@ def test_random_short_statements_return_the_same_results_everywhere(sides, capsy
     assert comparison.light.total() * 2 > comparison.statements.total(), comparison.light_refusals
 
 
+@pytest.mark.slow
 @short_and_long("schemas", 1, 20)
 def test_random_statements_on_further_types_and_indexes_have_the_same_effects_everywhere(sides, capsys, schemas):
     comparison = Comparison(*sides)
@@ -65,6 +67,7 @@ def test_random_statements_on_further_types_and_indexes_have_the_same_effects_ev
     assert comparison.with_rows.total() * 3 > comparison.statements.total() * 2
 
 
+@pytest.mark.slow
 @short_and_long("schemas", 2, 20)
 def test_random_queries_with_a_choice_of_plans_return_the_same_results_everywhere(sides, capsys, schemas):
     comparison = Comparison(*sides)
@@ -75,6 +78,7 @@ def test_random_queries_with_a_choice_of_plans_return_the_same_results_everywher
     assert comparison.light.total() * 2 > comparison.statements.total(), comparison.light_refusals
 
 
+@pytest.mark.slow
 @pytest.mark.long_timers
 @pytest.mark.timeout(1800)
 @short_and_long("schemas", 1, 150)

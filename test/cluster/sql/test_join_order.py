@@ -77,6 +77,7 @@ def test_nested_joins_with_inputs_of_unknown_size_are_planned_once_each(db):
     assert sorted(db.sql(text, executor="datafusion")) == [[id] for id in range(6)]
 
 
+@pytest.mark.slow
 def test_an_outdated_sample_does_not_make_a_join_exceed_its_memory(db):
     db.sql("CREATE TABLE job (id INT PRIMARY KEY, state TEXT, item INT, body TEXT)")
     chunks = [(first, first + 4_999) for first in range(0, 100_000, 5_000)]

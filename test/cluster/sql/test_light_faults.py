@@ -125,6 +125,7 @@ class Load:
                 assert 0 <= value - self.acknowledged(counter, key) <= self.unknown(counter, key), (counter, key)
 
 
+@pytest.mark.slow
 @pytest.mark.long_timers
 @pytest.mark.no_errors
 def test_no_update_is_lost_or_doubled_and_no_row_is_missed_while_buckets_move(factory):
@@ -145,6 +146,7 @@ def test_no_update_is_lost_or_doubled_and_no_row_is_missed_while_buckets_move(fa
     load.check_counters(db)
 
 
+@pytest.mark.slow
 def test_no_update_is_lost_or_doubled_and_no_row_is_missed_when_masters_change(factory):
     cluster = factory.cluster(4, replication_factor=2).start().wait_balanced()
     create_counters(cluster[0])

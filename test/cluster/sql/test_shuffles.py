@@ -234,6 +234,7 @@ def test_32_shuffles_finish_beside_a_client_that_stops_reading(loaded, db):
     assert loaded[0].status()["raft_term"] == term
 
 
+@pytest.mark.slow
 def test_consumers_that_wait_leave_fibers_to_their_producers(loaded, db):
     db.execute("CREATE TABLE chain AS SELECT i AS k, (i + 1) % 300 AS next FROM generate_series(0, 299) i")
     joins = " ".join(f"JOIN chain c{n + 1} ON c{n + 1}.k = c{n}.next" for n in range(12))

@@ -157,6 +157,7 @@ def spilling_operators(instance, text, options):
     return found
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize(("text", "operator", "place"), QUERIES.values(), ids=QUERIES)
 def test_a_query_that_spills_gives_the_same_rows(loaded, text, operator, place):
     assert run(loaded[0], text, SMALL) == run(loaded[0], text, {})

@@ -149,6 +149,7 @@ def test_the_rows_of_an_insert_can_give_bytes_as_bytes_and_as_text(shop, executo
     assert db.sql(f"SELECT encode(body, 'hex') FROM {table} ORDER BY id") == [["61"], ["62"]]
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("executor", ["light", "datafusion"])
 def test_a_join_on_other_instances_sees_the_global_rows_that_were_just_written(shop, executor):
     table = f"rates_{executor}"
@@ -241,6 +242,7 @@ LARGE = {
 }
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("what", LARGE)
 def test_huge_statements_return_a_result_or_an_error(shop, what):
     try:

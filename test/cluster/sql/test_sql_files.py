@@ -21,6 +21,8 @@ CODES = {
     for number, name in re.findall(r"^\| (\d+) \| `(\w+)`", (ROOT / "docs" / "errors.md").read_text(), re.MULTILINE)
 }
 FILES = sorted((ROOT / "test" / "sql").rglob("*.slt"))
+# This file fills the memory limit many times.
+SLOW_FILE = "errors"
 
 
 # As PostgreSQL does, the port accepts several statements in one text, sums BIGINT without overflow, and prints the
@@ -159,7 +161,8 @@ def run_with_psycopg(record, connection, run=postgres.execute, **options):
     return slt.compare(record, result) if record.kind == "query" else None
 
 
-@pytest.fixture(scope="module", params=["auto", "datafusion", "port"])
+# The Rust tests also run all files with DataFusion alone.
+@pytest.fixture(scope="module", params=["auto", pytest.param("datafusion", marks=pytest.mark.slow), "port"])
 def way(request):
     return request.param
 
@@ -202,7 +205,9 @@ def dropped_objects(cluster, path):
                 db.sql(f"DROP {kind} IF EXISTS {name} CASCADE")
 
 
-@pytest.mark.parametrize("path", FILES, ids=lambda p: p.stem)
+@pytest.mark.parametrize(
+    "path", [pytest.param(p, id=p.stem, marks=pytest.mark.slow if p.stem == SLOW_FILE else ()) for p in FILES]
+)
 @pytest.mark.usefixtures("dropped_objects")
 def test_file(cluster, way, run, path):
     records = records_for_port(path) if way == "port" else slt.parse(path)

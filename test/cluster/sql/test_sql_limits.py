@@ -318,6 +318,7 @@ def test_a_query_with_a_hung_storage_fails_at_its_deadline(private_cluster, text
     assert_nothing_open(cluster)
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("text", LONG.values(), ids=LONG)
 def test_a_query_fails_when_a_storage_crashes(private_cluster, text):
     cluster, gateway, victim = private_cluster

@@ -164,6 +164,7 @@ def differences(instance, texts, expected):
     return [f"{text}: other values" for text, values in zip(texts, found, strict=True) if values != expected[text]]
 
 
+@pytest.mark.slow
 def test_every_pair_of_operators_groups_as_in_postgresql(instance, expected):
     texts = list(expected)
     assert len(texts) > len(pairs()) / 2, "most pairs are valid"

@@ -17,6 +17,7 @@ def restored(factory, cluster, folder):
     return copy
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("masters_first", [True, False])
 def test_a_running_cluster_is_backed_up_and_restored_at_other_addresses(factory, tmp_path, masters_first):
     cluster = factory.pairs()

@@ -76,6 +76,7 @@ def test_restarts_do_not_let_the_wal_grow_without_limit(factory):
     wait_until(lambda: log_mib(cluster[0]) < 1, "a snapshot")
 
 
+@pytest.mark.slow
 def test_a_replica_behind_the_retained_wal_copies_its_master(factory):
     cluster = start_cluster(factory, 3)
     name = cluster[0].status()["replicasets"][0]["name"]

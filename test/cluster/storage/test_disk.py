@@ -195,6 +195,7 @@ def start_with_full_disk_and_columnar_copy(factory, disk):
     return instance
 
 
+@pytest.mark.sampled(every=2)
 @pytest.mark.parametrize("by_hand", [True, False], ids=["by hand", "by picodata"])
 def test_writes_rolled_back_by_a_full_disk_are_not_in_the_columnar_copy(factory, disk, by_hand):
     instance = start_with_full_disk_and_columnar_copy(factory, disk)
@@ -219,6 +220,7 @@ OTHER_REFUSED_WRITES = """
 """
 
 
+@pytest.mark.slow
 def test_a_cascading_rollback_leaves_no_row_in_the_columnar_copy(factory, disk):
     instance = start_with_full_disk_and_columnar_copy(factory, disk)
     instance.eval(OTHER_REFUSED_WRITES)

@@ -60,6 +60,7 @@ def test_a_new_cluster_requires_tls_and_says_so_on_both_sides(db):
     wait_until(lambda: all(i["tls"] for i in db.status()["instances"]), "all instances to report TLS")
 
 
+@pytest.mark.slow
 def test_large_requests_and_results_cross_instances(cluster):
     rows = [[id, os.urandom(250_000).hex()] for id in range(24)]
     cluster[0].call("crud.replace_many", "t", rows, {"noreturn": True, "timeout": WAIT_S})

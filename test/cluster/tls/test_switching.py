@@ -38,6 +38,7 @@ def writing(instance):
     assert writer.rounds > 0 and instance.sql("SELECT count(*) FROM t") == [[first + writer.rounds]]
 
 
+@pytest.mark.slow
 @pytest.mark.no_errors
 @pytest.mark.long_timers
 def test_a_rolling_restart_turns_tls_on_without_a_failed_request(factory, tmp_path):

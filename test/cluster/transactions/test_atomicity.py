@@ -73,6 +73,7 @@ def summing(session, text, expected, executor):
     return step
 
 
+@pytest.mark.slow
 @short_and_long("rounds", 40, 3000)
 def test_sums_beside_transfers_are_always_right(db, keys, connect, rounds):
     db.sql(f"INSERT INTO t VALUES {values([(keys[2], 30), (keys[3], 40)])}")
@@ -227,6 +228,7 @@ def unreplicated(shared_factory):
 
 
 class TestFailover:
+    @pytest.mark.sampled(every=3)
     @pytest.mark.parametrize("point", POINTS)
     def test_a_crash_during_a_commit_leaves_all_or_nothing(self, replicated, point):
         _, committed = replicated.commit_and_crash(point)

@@ -263,6 +263,7 @@ def contents(db):
     return {table: dict(db.sql(f"SELECT id, v FROM {table}")) for table in TABLES}
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("name", [pytest.param(it, marks=[pytest.mark.soak] * (it in SLOW)) for it in OPERATIONS])
 def test_what_a_transaction_holds_survives_an_operation_or_fails_it(cluster, tmp_path, name):
     db, cells = cluster[-1], [Cell(key, *cell) for key, cell in enumerate(CELLS, 1)]

@@ -55,6 +55,7 @@ def workers(cluster, server):
         yield [databases(worker) for worker in range(WORKERS)]
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(3600)
 @short_and_long("count", SAMPLE, 20_000)
 def test_random_interleavings_differ_from_postgresql_only_as_documented(db, workers, count):

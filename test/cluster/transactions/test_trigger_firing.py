@@ -273,6 +273,7 @@ def test_global_rows_that_are_written_one_by_one_travel_once(cluster, db, keys, 
     session.sql("ROLLBACK")
 
 
+@pytest.mark.slow
 def test_rows_and_their_audit_agree_after_a_killed_master_and_a_bucket_move(factory):
     cluster = factory.cluster(4, replication_factor=2).start().wait_balanced()
     victim = cluster.master_of(REPLICASETS[0])

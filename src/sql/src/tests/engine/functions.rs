@@ -5,6 +5,7 @@ use crate::tests::engine::Fixture;
 use model::Code;
 use sql_engine::function_names;
 use std::collections::BTreeSet;
+use std::thread;
 
 const ROW: &str =
     "(VALUES (1, 'x', '[1]', DATE '2020-02-03', 1.5, TRUE, CAST(NULL AS TEXT), INTERVAL '1' DAY, ARRAY[1, 2]),
@@ -33,6 +34,18 @@ fn no_function_panics_on_invalid_arguments() {
     let [scalars, aggregates, windows] = function_names();
     let calls = scalars.iter().chain(&aggregates).map(|name| (name, ""));
     let calls = calls.chain(aggregates.iter().chain(&windows).map(|name| (name, " OVER (ORDER BY i)")));
+    let calls: Vec<(&str, &str)> = calls.map(|(name, over)| (name.as_str(), over)).collect();
+    // This is the longest test of the crate, so all processors share it.
+    let share = calls.len().div_ceil(thread::available_parallelism().map_or(1, usize::from));
+    let internal: Vec<String> = thread::scope(|scope| {
+        let threads: Vec<_> = calls.chunks(share).map(|calls| scope.spawn(|| internal_errors(calls))).collect();
+        threads.into_iter().flat_map(|thread| thread.join().expect("no panic")).collect()
+    });
+    assert!(internal.is_empty(), "{} calls:\n{}", internal.len(), internal.join("\n"));
+}
+
+/// Calls each function with its OVER clause and each argument list.
+fn internal_errors(calls: &[(&str, &str)]) -> Vec<String> {
     let (fixture, lists) = (Fixture::new(1), lists());
     let mut internal = Vec::new();
     for (name, over) in calls {
@@ -45,5 +58,5 @@ fn no_function_panics_on_invalid_arguments() {
             }
         }
     }
-    assert!(internal.is_empty(), "{} calls:\n{}", internal.len(), internal.join("\n"));
+    internal
 }
